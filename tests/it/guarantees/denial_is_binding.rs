@@ -1,243 +1,288 @@
 //! A denial is binding for everybody who requests the same operation, and revokes earlier
-//! approvals.
+//! approvals. It lasts for a cooldown, which is 15 minutes in these tests.
 
 use approval_client::proto::{
     ApprovalState, DecideRequest, Decision, EventType, LiftDenialRequest, Outcome,
-    RequireApprovalRequest, WatchApprovalsRequest, WatchStart,
+    RequireApprovalRequest, WatchStart,
 };
+use serde_json::json;
+use tonic::Code;
 
+use super::support::{COUNT_EVENTS, TwoServers};
 use crate::{
-    database::Database,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, context, id, outcome_and_state, refusal, request, request_with},
-    requests::{for_person, with_reason, with_wait},
-    server::{ServerBuilder, policy_text, tokens_text},
-    watch::events,
+    harness::{assert_error, id, request_with},
+    requests::{delete_workspace, for_person, mint_token, with_reason, with_wait},
+    server::{policy_text, tokens_text},
+    watch::{events, from},
 };
 
-const EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
-
-fn on_behalf_of(name: &str) -> RequireApprovalRequest {
-    for_person(name, request("w1", "delete_workspace"))
+/// The same operation for any person. Each person gets a request of their own.
+fn deletion_for(person: &str) -> RequireApprovalRequest {
+    for_person(person, delete_workspace("w1"))
 }
 
 #[tokio::test]
-async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
-    let Fixture { database, backend, alice, bob, .. } = Fixture::new().await;
-    let asked = id(&backend.require("w1", "org_token_mint").await);
-    let first = alice.approve(&asked).await;
-    assert_eq!((first.state(), first.version), (ApprovalState::Pending, 2));
-    assert_eq!(alice.approve(&asked).await, first, "repeated, and nothing happens");
-    assert_eq!(backend.require("w1", "org_token_mint").await.outcome(), Outcome::Pending);
-    let both = bob.approve(&asked).await;
-    assert_eq!((both.state(), both.version), (ApprovalState::Approved, 3));
-    assert_eq!(backend.require("w1", "org_token_mint").await.outcome(), Outcome::Approved);
-
-    let asked = id(&backend.require("w2", "org_token_mint").await);
-    alice.approve(&asked).await;
-    let changed = alice.deny(&asked).await;
-    assert_eq!((changed.state(), changed.verdicts.len()), (ApprovalState::Denied, 1));
-    let late = alice.decide(&asked, Decision::Approve).await.expect_err("a denial stands");
-    assert_eq!(refusal(&late).1, "NOT_PENDING");
-
-    let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
-    let kinds: Vec<EventType> =
-        events(&alice, watch, 7).await.iter().map(|event| event.r#type()).collect();
-    let asked = EventType::Requested;
-    let reviewed = EventType::Reviewed;
-    let approved = EventType::Approved;
-    let consumed = EventType::Consumed;
-    let settled = [asked, reviewed, approved, consumed, asked, reviewed, EventType::Denied];
-    assert_eq!(kinds, settled);
-    assert_eq!(database.count(EVENTS).await, 7);
-}
-
-#[tokio::test]
-async fn a_mistaken_denial_can_be_lifted_and_approves_nothing() {
-    let Fixture { database, backend, alice, bob, .. } = Fixture::new().await;
-    let lift = async |caller: &Caller, id: &str| {
-        let approval_id = id.to_owned();
-        let reason = "the wrong one".to_owned();
-        let request = LiftDenialRequest { approval_id, reason, ..Default::default() };
-        caller.approvals.clone().lift_denial(request).await
-    };
-    let denied = id(&backend.ask(on_behalf_of("alice")).await.expect("held"));
-    bob.deny(&denied).await;
-    // Alice is an approver, but the request was for her.
-    let refused = lift(&alice, &denied).await.expect_err("her own request");
-    assert_eq!(refusal(&refused).1, "SELF_APPROVAL");
-    assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Denied);
-
-    let lifted = lift(&bob, &denied).await.expect("lifted").into_inner().approval;
-    assert_eq!(lifted.expect("an approval").state(), ApprovalState::Denied);
-    let again = backend.ask(on_behalf_of("alice")).await.expect("an answer");
-    assert_eq!((again.outcome(), id(&again) != denied), (Outcome::Pending, true));
-    let refused = lift(&bob, &id(&again)).await.expect_err("it is pending");
-    assert_eq!(refusal(&refused).1, "NOT_DENIED");
-    let events = "SELECT count(*) FROM approval_authority.events
-        WHERE type = 'DENIAL_LIFTED' AND actor = 'tokens:bob' AND note = 'the wrong one'";
-    assert_eq!(database.count(events).await, 1);
-}
-
-#[tokio::test]
-async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
+async fn denial_refuses_every_requester_without_asking_the_approvers_again() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
-    let other = server.caller("backend-2").await;
-    let denied = id(&backend.require("w1", "delete_workspace").await);
-    alice.deny(&denied).await;
-    let so_far = database.count(EVENTS).await;
-    for (caller, in_the_name_of) in [(&backend, ""), (&backend, "mallory"), (&other, "")] {
-        let again = for_person(in_the_name_of, request("w1", "delete_workspace"));
-        let refused = caller.ask(again).await.expect("an answer of the gate's");
-        assert_eq!(
-            (outcome_and_state(&refused), id(&refused)),
-            ((Outcome::Denied, ApprovalState::Denied), denied.clone())
-        );
-    }
-    database.move_clock("10 minutes").await;
-    let refused = backend.require("w1", "delete_workspace").await;
-    let left = refused.retry_after.expect("how long").seconds;
-    assert!((240..=300).contains(&left), "{left} s are left of 15 minutes");
-    assert_eq!(database.count(EVENTS).await, so_far, "nobody was asked");
+    let other_backend = server.caller("backend-2").await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
 
-    let mut otherwise = request("w1", "delete_workspace");
-    otherwise.context = Some(context(&[("force", 1.0)]));
-    let otherwise = backend.ask(otherwise).await.expect("held");
-    assert_eq!(otherwise.outcome(), Outcome::Pending, "another context");
+    alice.deny(&denied_id).await;
+
+    for (caller, call) in [
+        (&backend, delete_workspace("w1")),
+        (&backend, deletion_for("mallory")),
+        (&other_backend, delete_workspace("w1")),
+    ] {
+        let denial = caller.require_denied(call).await;
+        assert_eq!(denial.id, denied_id);
+        assert_eq!(denial.state(), ApprovalState::Denied);
+    }
+    assert_eq!(database.count(COUNT_EVENTS).await, 2, "only the request and its denial");
+}
+
+#[tokio::test]
+async fn denial_ends_with_its_cooldown() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+    alice.deny(&denied_id).await;
+
+    database.move_clock("10 minutes").await;
+    let response = backend.require_outcome(delete_workspace("w1"), Outcome::Denied).await;
+    let seconds_left = response.retry_after.unwrap().seconds;
+    assert!((240..=300).contains(&seconds_left), "{seconds_left} s are left");
+    assert_eq!(database.count(COUNT_EVENTS).await, 2, "only the request and its denial");
 
     database.move_clock("16 minutes").await;
-    let anew = backend.require("w1", "delete_workspace").await;
-    assert_eq!(outcome_and_state(&anew), (Outcome::Pending, ApprovalState::Pending));
+    let new_request = backend.require_pending(delete_workspace("w1")).await;
+    assert_eq!(new_request.state(), ApprovalState::Pending);
+}
+
+#[tokio::test]
+async fn denial_does_not_apply_to_another_context() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    alice.deny(&denied_id).await;
+
+    backend.require_pending(request_with("w1", "delete_workspace", json!({ "force": 1 }))).await;
+}
+
+#[tokio::test]
+async fn denial_replaces_the_approvers_own_approval_and_is_final() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let request_id = backend.require_pending(mint_token("w1")).await.id;
+    alice.approve(&request_id).await;
+
+    let denied = alice.deny(&request_id).await;
+    let late_approval = alice.decide(&request_id, Decision::Approve).await;
+
+    assert_eq!(denied.state(), ApprovalState::Denied);
+    assert_eq!(denied.verdicts.len(), 1);
+    assert_error(late_approval, Code::FailedPrecondition, "NOT_PENDING");
+
+    let log = events(&alice, from(WatchStart::Oldest), 3).await;
+    assert_eq!(
+        log.iter().map(|event| event.r#type()).collect::<Vec<_>>(),
+        [EventType::Requested, EventType::Reviewed, EventType::Denied]
+    );
+    assert_eq!(database.count(COUNT_EVENTS).await, 3);
 }
 
 #[tokio::test]
 async fn a_denial_revokes_unused_approvals_for_the_same_operation() {
     let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
-    let other = server.caller("backend-2").await;
-    let approved = id(&backend.ask(on_behalf_of("u1")).await.expect("pending"));
-    let by_another = id(&other.ask(on_behalf_of("u1")).await.expect("pending"));
-    let elsewhere = id(&backend.require("w2", "delete_workspace").await);
-    for approval in [&approved, &by_another, &elsewhere] {
-        alice.approve(approval).await;
-    }
-    let denied = id(&backend.ask(on_behalf_of("u2")).await.expect("pending"));
-    bob.deny(&denied).await;
+    let other_backend = server.caller("backend-2").await;
+    let kims_id = backend.obtain_approval(&alice, deletion_for("kim")).await;
+    let other_backends_id = other_backend.obtain_approval(&alice, deletion_for("kim")).await;
+    let other_workspaces_id = backend.obtain_approval(&alice, delete_workspace("w2")).await;
+    let sams_id = backend.require_pending(deletion_for("sam")).await.id;
 
-    let state = async |id: &String| alice.state(id).await;
-    assert_eq!(state(&approved).await, ApprovalState::Revoked);
-    assert_eq!(state(&by_another).await, ApprovalState::Revoked);
-    assert_eq!(state(&elsewhere).await, ApprovalState::Approved);
-    let answer = backend.ask(on_behalf_of("u1")).await.expect("an answer");
-    assert_eq!(outcome_and_state(&answer), (Outcome::Denied, ApprovalState::Denied));
+    bob.deny(&sams_id).await;
+
+    assert_eq!(alice.state(&kims_id).await, ApprovalState::Revoked);
+    assert_eq!(alice.state(&other_backends_id).await, ApprovalState::Revoked);
+    assert_eq!(alice.state(&other_workspaces_id).await, ApprovalState::Approved);
+    assert_eq!(backend.require_denied(deletion_for("kim")).await.state(), ApprovalState::Denied);
 }
 
-/// No approval survives a denial, whichever comes first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
-    let database = Database::new().await;
-    let (one, two) = tokio::join!(
-        ServerBuilder::new(&database.url).spawn(),
-        ServerBuilder::new(&database.url).spawn()
-    );
-    let backend = one.caller("backend").await;
-    let alice = one.caller("alice").await;
-    let bob = two.caller("bob").await;
-    for run in 0..30 {
-        let ask =
-            |name| RequireApprovalRequest { workspace_id: format!("w{run}"), ..on_behalf_of(name) };
-        let approved = id(&backend.ask(ask("u1")).await.expect("pending"));
-        let denied = id(&backend.ask(ask("u2")).await.expect("pending"));
-        let (approval, _) =
-            tokio::join!(alice.decide(&approved, Decision::Approve), bob.deny(&denied));
-        let now = alice.get(&approved).await.unwrap();
+async fn no_approval_survives_a_concurrent_denial() {
+    let servers = TwoServers::new().await;
+    let backend = servers.first.caller("backend").await;
+    let alice = servers.first.caller("alice").await;
+    let bob = servers.second.caller("bob").await;
+
+    for round in 0..30 {
+        let call = delete_workspace(&format!("w{round}"));
+        let kims_id = backend.require_pending(for_person("kim", call.clone())).await.id;
+        let sams_id = backend.require_pending(for_person("sam", call)).await.id;
+
+        let (approval, _denial) =
+            tokio::join!(alice.decide(&kims_id, Decision::Approve), bob.deny(&sams_id));
+
+        // The denial revokes an earlier approval, or cancels the request before it is approved.
         let expected =
             if approval.is_ok() { ApprovalState::Revoked } else { ApprovalState::Cancelled };
-        assert_eq!(now.state(), expected, "run {run}");
+        assert_eq!(alice.state(&kims_id).await, expected, "round {round}");
     }
 }
 
 #[tokio::test]
-async fn invisible_text_and_distrusted_principals_do_not_count() {
-    let Fixture { server, backend, mut alice, .. } = Fixture::new().await;
-    let policy = policy_text()
-        .add_key("distrusted", inline("['tokens:bob']"))
-        .add_key("actions.wipe", inline("{ required_context = ['disk'] }"));
-    server.reload(&policy, &tokens_text()).await;
-    let denied = alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await.id;
-    let lift = |reason: &str| LiftDenialRequest {
-        approval_id: denied.clone(),
-        reason: reason.to_owned(),
-        ..Default::default()
-    };
-    for blank in ["\u{200b}", "\u{2800}", "\u{3164}", "\u{ad}"] {
-        let deny = DecideRequest {
-            approval_id: denied.clone(),
-            decision: Decision::Deny.into(),
-            reason: blank.to_owned(),
-            ..Default::default()
-        };
-        for refused in [
-            alice.approvals.decide(deny).await.map(drop),
-            alice.approvals.lift_denial(lift(blank)).await.map(drop),
-            backend
-                .ask(request_with("w1", "wipe", serde_json::json!({ "disk": blank })))
-                .await
-                .map(drop),
-        ] {
-            assert_eq!(refusal(&refused.expect_err("blank")).1, "FIELD_INVALID");
-        }
-    }
-    let by_bob = server.caller("bob").await.approvals.lift_denial(lift("a mistake")).await;
-    assert_eq!(refusal(&by_bob.expect_err("distrusted")).1, "NOT_AN_APPROVER");
+async fn lifting_a_denial_approves_nothing() {
+    let Fixture { database, backend, bob, .. } = Fixture::new().await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+    bob.deny(&denied_id).await;
+
+    let lifted = bob.approvals.clone().lift_denial(lift(&denied_id, "the wrong one")).await;
+
+    // The old request stays denied, and the operation needs a new one.
+    assert_eq!(lifted.unwrap().into_inner().approval.unwrap().state(), ApprovalState::Denied);
+    assert_ne!(backend.require_pending(delete_workspace("w1")).await.id, denied_id);
+    let count_lifts = format!(
+        "{COUNT_EVENTS} WHERE type = 'DENIAL_LIFTED' AND actor = 'tokens:bob'
+            AND note = 'the wrong one'"
+    );
+    assert_eq!(database.count(&count_lifts).await, 1);
 }
 
-fn deny_and_allow_retry(approval: &str) -> DecideRequest {
-    DecideRequest {
-        approval_id: approval.to_owned(),
-        decision: Decision::Deny.into(),
-        reason: "take a backup first".to_owned(),
+#[tokio::test]
+async fn approver_cannot_lift_the_denial_of_their_own_request() {
+    let Fixture { backend, alice, bob, .. } = Fixture::new().await;
+    let denied_id = backend.require_pending(deletion_for("alice")).await.id;
+    bob.deny(&denied_id).await;
+
+    let result = alice.lift(&denied_id).await;
+
+    assert_error(result, Code::PermissionDenied, "SELF_APPROVAL");
+    backend.require_denied(delete_workspace("w1")).await;
+
+    // Another approver can.
+    bob.lift(&denied_id).await.unwrap();
+    assert_ne!(backend.require_pending(deletion_for("alice")).await.id, denied_id);
+}
+
+#[tokio::test]
+async fn distrusted_approver_cannot_lift_a_denial() {
+    let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
+    let distrusting = policy_text().add_key("distrusted", inline("['tokens:bob']"));
+    server.reload(&distrusting, &tokens_text()).await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+    alice.deny(&denied_id).await;
+
+    let result = bob.lift(&denied_id).await;
+
+    assert_error(result, Code::PermissionDenied, "NOT_AN_APPROVER");
+}
+
+#[tokio::test]
+async fn pending_request_has_no_denial_to_lift() {
+    let Fixture { backend, bob, .. } = Fixture::new().await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    let result = bob.lift(&request_id).await;
+
+    assert_error(result, Code::FailedPrecondition, "NOT_DENIED");
+}
+
+#[tokio::test]
+async fn invisible_text_is_neither_a_reason_nor_a_required_context() {
+    let policy = policy_text().add_key("actions.wipe", inline("{ required_context = ['disk'] }"));
+    let Fixture { backend, mut alice, .. } = Fixture::with_policy(&policy).await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+    alice.deny(&denied_id).await;
+
+    for invisible in ["\u{200b}", "\u{2800}", "\u{3164}", "\u{ad}"] {
+        let denied = alice.approvals.decide(deny(&denied_id, invisible)).await;
+        let lifted = alice.approvals.lift_denial(lift(&denied_id, invisible)).await;
+        let requested = backend.ask(request_with("w1", "wipe", json!({ "disk": invisible }))).await;
+
+        assert_error(denied, Code::InvalidArgument, "FIELD_INVALID");
+        assert_error(lifted, Code::InvalidArgument, "FIELD_INVALID");
+        assert_error(requested, Code::InvalidArgument, "FIELD_INVALID");
+    }
+}
+
+#[tokio::test]
+async fn waiting_call_gets_a_denial_that_allows_a_retry() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+    // The call's new reason adds an event, which shows that the call has joined.
+    let call = with_reason("still needed", with_wait(50, delete_workspace("w1")));
+    let waiting = backend.ask_in_background(call);
+    database.until_count(COUNT_EVENTS, 2..).await;
+
+    alice.ask_for_change(&request_id, "take a backup first").await;
+
+    let response = waiting.await.unwrap().unwrap();
+    assert_eq!(response.outcome(), Outcome::Denied);
+    assert_eq!(id(&response), request_id);
+}
+
+#[tokio::test]
+async fn polling_requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    alice.ask_for_change(&denied_id, "take a backup first").await;
+
+    // The first call creates a new request, and the second one joins it.
+    for _ in 0..2 {
+        let request = backend.require_pending(delete_workspace("w1")).await;
+        assert_ne!(request.id, denied_id);
+        assert_eq!(request.state(), ApprovalState::Pending);
+        assert_eq!(request.previous_denial_reason, "take a backup first");
+    }
+
+    // Another requester doesn't see the reason.
+    assert_eq!(backend.require_pending(deletion_for("sam")).await.previous_denial_reason, "");
+}
+
+#[tokio::test]
+async fn only_a_denial_can_allow_a_retry() {
+    let Fixture { backend, mut alice, .. } = Fixture::new().await;
+    let approve = DecideRequest {
+        approval_id: backend.require_pending(delete_workspace("w1")).await.id,
+        decision: Decision::Approve.into(),
         allow_retry: true,
         ..Default::default()
-    }
-}
+    };
 
-#[tokio::test]
-async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
-    let Fixture { database, backend, mut alice, .. } = Fixture::new().await;
-    let first = id(&backend.require("w1", "delete_workspace").await);
-    let approve =
-        DecideRequest { decision: Decision::Approve.into(), ..deny_and_allow_retry(&first) };
-    let refused = alice.approvals.decide(approve).await.expect_err("only denials allow a retry");
-    assert!(refused.message().contains("allow_retry"), "{refused:?}");
+    let result = alice.approvals.decide(approve).await;
 
-    // A call that waits gets the denial. Its new reason shows when it has joined.
-    let waiting = with_reason("still needed", with_wait(50, request("w1", "delete_workspace")));
-    let (answer, ()) = tokio::join!(backend.ask(waiting), async {
-        database.until_count(EVENTS, 2..).await;
-        alice.approvals.decide(deny_and_allow_retry(&first)).await.expect("denied");
-    });
-    let answer = answer.expect("an answer");
-    assert_eq!((answer.outcome(), id(&answer)), (Outcome::Denied, first.clone()));
-
-    // A requester that polls makes a new request, and then joins it.
-    for _ in 0..2 {
-        let retry = backend.require("w1", "delete_workspace").await.approval.expect("held");
-        assert_ne!(retry.id, first);
-        assert_eq!(retry.state(), ApprovalState::Pending);
-        assert_eq!(retry.previous_denial_reason, "take a backup first");
-    }
-    let other = backend.ask(on_behalf_of("sam")).await.expect("held").approval.expect("held");
-    assert_eq!(other.previous_denial_reason, "");
+    let error = assert_error(result, Code::InvalidArgument, "FIELD_INVALID");
+    assert!(error.message().contains("allow_retry"), "{error:?}");
 }
 
 #[tokio::test]
 async fn duplicate_of_a_denied_request_cannot_allow_a_retry() {
     let Fixture { backend, mut alice, .. } = Fixture::new().await;
-    let first = id(&backend.ask(on_behalf_of("u1")).await.expect("held"));
-    let second = id(&backend.ask(on_behalf_of("u2")).await.expect("held"));
-    alice.deny(&first).await;
-    alice.approvals.decide(deny_and_allow_retry(&second)).await.unwrap_err();
-    let again = backend.ask(on_behalf_of("u2")).await.expect("an answer");
-    assert_eq!((again.outcome(), id(&again)), (Outcome::Denied, first));
+    let kims_id = backend.require_pending(deletion_for("kim")).await.id;
+    let sams_id = backend.require_pending(deletion_for("sam")).await.id;
+    alice.deny(&kims_id).await;
+
+    let deny_with_retry = DecideRequest { allow_retry: true, ..deny(&sams_id, "try again") };
+    let result = alice.approvals.decide(deny_with_retry).await;
+
+    assert_error(result, Code::FailedPrecondition, "NOT_PENDING");
+    assert_eq!(backend.require_denied(deletion_for("sam")).await.id, kims_id);
+}
+
+fn deny(id: &str, reason: &str) -> DecideRequest {
+    DecideRequest {
+        approval_id: id.to_owned(),
+        decision: Decision::Deny.into(),
+        reason: reason.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn lift(id: &str, reason: &str) -> LiftDenialRequest {
+    LiftDenialRequest {
+        approval_id: id.to_owned(),
+        reason: reason.to_owned(),
+        ..Default::default()
+    }
 }

@@ -19,3 +19,4 @@ mod one_request;
 mod patroni;
 mod revocations;
 mod stricter_policy;
+mod support;

@@ -1,174 +1,215 @@
-//! Open approvals after a change of the policy.
+//! A stricter policy applies at once: an open approval must meet the current quorum, groups and
+//! self-approval rule.
 
 use approval_client::proto::{
-    ApprovalState, CancellationCause, Decision, Eligibility, NoticeKind, Outcome,
+    ApprovalState, CancellationCause, Decision, Eligibility, NoticeKind, ReaderView,
+    RequireApprovalRequest,
 };
 use approval_engine::auth::tokens::entry;
+use tonic::Code;
 
 use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{TestServer, id, refusal, request},
+    harness::{Caller, TestServer, assert_error, request},
     program::Person,
-    requests::naming,
+    requests::{mint_token, naming},
     server::{policy_text, tokens_text},
 };
 
-async fn set_rule(server: &TestServer, rule: &str) {
-    let action = format!(
-        r#"
-        [actions.wipe]
-        {rule}
-"#
-    );
-    server.reload(&(policy_text() + &action), &tokens_text()).await;
+/// A rule for `wipe`, and three rules that are each stricter in one way.
+const LENIENT_RULE: &str = "self_approval = true";
+const STRICTER_RULES: [&str; 3] = [
+    "self_approval = true \n approvals_required = 3",
+    "self_approval = true \n approvers_from = ['tokens:approvers']",
+    "self_approval = false",
+];
+
+fn wipe(workspace: &str) -> RequireApprovalRequest {
+    request(workspace, "wipe")
+}
+
+fn policy_with_wipe_rule(rule: &str) -> String {
+    format!("{}\n[actions.wipe]\n{rule}\n", policy_text())
+}
+
+async fn set_wipe_rule(server: &TestServer, rule: &str) {
+    server.reload(&policy_with_wipe_rule(rule), &tokens_text()).await;
+}
+
+/// What an approver may do with a request, as the page and the terminal would show it.
+async fn reader_view(approver: &Caller, id: &str) -> ReaderView {
+    approver.get(id).await.unwrap().reader_view.unwrap()
 }
 
 #[tokio::test]
-async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
-    let more_approvals = r#"
-        self_approval = true
-        approvals_required = 3
-"#;
-    let named_group = r#"
-        self_approval = true
-        approvers_from = ['tokens:approvers']
-"#;
-    for stricter in [more_approvals, named_group, "self_approval = false"] {
-        let Fixture { server, backend, alice, .. } = Fixture::new().await;
-        set_rule(&server, "self_approval = true").await;
-        let pending = id(&backend.require("w1", "wipe").await);
-        let approved = alice.approve(&id(&backend.require("w2", "wipe").await)).await.id;
-        let named = alice.approve(&id(&backend.require("w3", "wipe").await)).await.id;
-        let unwanted = id(&backend.require("w4", "wipe").await);
-        set_rule(&server, stricter).await;
+async fn call_replaces_an_approval_or_a_request_from_a_weaker_policy() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
 
-        let view = alice.get(&pending).await.unwrap().reader_view.unwrap();
-        assert_eq!(view.approve(), Eligibility::TermsOutdated, "{stricter}");
-        assert_eq!(view.deny(), Eligibility::Allowed);
-        let refused = alice.decide(&pending, Decision::Approve).await.unwrap_err();
-        assert_eq!(refusal(&refused).1, "TERMS_OUTDATED");
-        alice.deny(&unwanted).await;
+    for (round, stricter_rule) in STRICTER_RULES.into_iter().enumerate() {
+        let approved_call = wipe(&format!("approved-{round}"));
+        let pending_call = wipe(&format!("pending-{round}"));
+        set_wipe_rule(&server, LENIENT_RULE).await;
+        let approved_id = backend.obtain_approval(&alice, approved_call.clone()).await;
+        let pending_id = backend.require_pending(pending_call.clone()).await.id;
 
-        for (workspace, old) in [("w1", pending), ("w2", approved)] {
-            let again = backend.require(workspace, "wipe").await;
-            assert_eq!(again.outcome(), Outcome::Pending, "{stricter}");
-            let cancellation = alice.get(&old).await.unwrap().cancellation.unwrap();
+        set_wipe_rule(&server, stricter_rule).await;
+
+        for (call, old_id) in [(approved_call, approved_id), (pending_call, pending_id)] {
+            let new_id = backend.require_pending(call).await.id;
+            let cancellation = alice.get(&old_id).await.unwrap().cancellation.expect(stricter_rule);
             assert_eq!(cancellation.cause(), CancellationCause::StricterPolicy);
-            alice.approve(&id(&again)).await;
+            alice.approve(&new_id).await;
         }
-        let failed = backend.ask(naming(&named, request("w3", "wipe"))).await.unwrap_err();
-        assert!(failed.message().ends_with("the policy became stricter"), "{failed:?}");
-        assert_eq!(alice.listed().await.len(), 6);
     }
 }
 
 #[tokio::test]
-async fn terms_that_depend_on_the_path_are_compared_with_it() {
-    let Fixture { server, backend, alice, admin, .. } = Fixture::new().await;
-    for (workspace, parent) in [("staging", ""), ("w1", "staging"), ("w2", "")] {
-        admin.put_workspace(workspace, parent).await.unwrap();
+async fn call_that_names_an_approval_from_a_weaker_policy_fails_and_requests_nothing() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+
+    for stricter_rule in STRICTER_RULES {
+        set_wipe_rule(&server, LENIENT_RULE).await;
+        let id = backend.obtain_approval(&alice, wipe("w1")).await;
+        set_wipe_rule(&server, stricter_rule).await;
+
+        let result = backend.ask(naming(&id, wipe("w1"))).await;
+
+        let error = assert_error(result, Code::FailedPrecondition, "NOT_APPROVED");
+        assert!(error.message().ends_with("the policy became stricter"), "{error:?}");
+        assert_eq!(alice.newest().await.id, id);
     }
-    set_rule(&server, "").await;
-    let kept = id(&backend.require("w1", "wipe").await);
-    let outdated = id(&backend.require("w2", "wipe").await);
-    let case = r#"
+}
+
+#[tokio::test]
+async fn request_from_a_weaker_policy_can_be_denied_but_not_approved() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+
+    for (round, stricter_rule) in STRICTER_RULES.into_iter().enumerate() {
+        set_wipe_rule(&server, LENIENT_RULE).await;
+        let id = backend.require_pending(wipe(&format!("w{round}"))).await.id;
+
+        set_wipe_rule(&server, stricter_rule).await;
+
+        let view = reader_view(&alice, &id).await;
+        assert_eq!(view.approve(), Eligibility::TermsOutdated, "{stricter_rule}");
+        assert_eq!(view.deny(), Eligibility::Allowed, "{stricter_rule}");
+        let approval = alice.decide(&id, Decision::Approve).await;
+        assert_error(approval, Code::FailedPrecondition, "TERMS_OUTDATED");
+        assert_eq!(alice.deny(&id).await.state(), ApprovalState::Denied);
+    }
+}
+
+#[tokio::test]
+async fn stricter_rule_spares_the_requests_that_a_case_exempts_by_their_path() {
+    let Fixture { server, backend, alice, admin, .. } = Fixture::new().await;
+    admin.put_tree(&[("staging", ""), ("in-staging", "staging"), ("outside", "")]).await;
+    set_wipe_rule(&server, "approvals_required = 1").await;
+    let in_staging_id = backend.require_pending(wipe("in-staging")).await.id;
+    let outside_id = backend.require_pending(wipe("outside")).await.id;
+
+    let two_approvals_except_in_staging = r#"
+        approvals_required = 2
         [[actions.wipe.cases]]
         when = "'staging' in path"
         approvals_required = 1
 "#;
-    set_rule(&server, &case.add_key("approvals_required", 2)).await;
-    for (id, expected) in [(kept, Eligibility::Allowed), (outdated, Eligibility::TermsOutdated)] {
-        assert_eq!(alice.get(&id).await.unwrap().reader_view.unwrap().approve(), expected);
-        let decided = alice.decide(&id, Decision::Approve).await;
-        assert_eq!(decided.is_ok(), expected == Eligibility::Allowed, "{decided:?}");
-    }
-    assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::Approved);
+    set_wipe_rule(&server, two_approvals_except_in_staging).await;
+
+    assert_eq!(reader_view(&alice, &outside_id).await.approve(), Eligibility::TermsOutdated);
+    let result = alice.decide(&outside_id, Decision::Approve).await;
+    assert_error(result, Code::FailedPrecondition, "TERMS_OUTDATED");
+
+    assert_eq!(reader_view(&alice, &in_staging_id).await.approve(), Eligibility::Allowed);
+    alice.approve(&in_staging_id).await;
+    backend.require_approved(wipe("in-staging")).await;
 }
 
 #[tokio::test]
 async fn call_that_needs_no_approval_cancels_nothing() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    set_rule(&server, "self_approval = true").await;
-    let held = id(&backend.require("w1", "wipe").await);
-    let case = r#"
+    set_wipe_rule(&server, LENIENT_RULE).await;
+    let id = backend.require_pending(wipe("w1")).await.id;
+    let two_approvals_but_none_in_w1 = r#"
+        approvals_required = 2
         [[actions.wipe.cases]]
         when = "workspace == 'w1'"
         allow = true
 "#;
-    set_rule(&server, &case.add_key("approvals_required", 2)).await;
-    assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::NotRequired);
-    alice.approve(&held).await;
-    assert_eq!(
-        backend.ask(naming(&held, request("w1", "wipe"))).await.unwrap().outcome(),
-        Outcome::Approved
-    );
+    set_wipe_rule(&server, two_approvals_but_none_in_w1).await;
+
+    backend.require_not_gated(wipe("w1")).await;
+
+    alice.approve(&id).await;
+    backend.require_approved(naming(&id, wipe("w1"))).await;
 }
 
 #[tokio::test]
 async fn approver_is_warned_before_and_after_deciding_on_a_removed_action() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let terminal = Person::of("alice", server.address);
+
     for verb in ["approve", "deny"] {
-        set_rule(&server, "").await;
-        let held = backend.require(verb, "wipe").await.approval.unwrap();
+        set_wipe_rule(&server, "").await;
+        let request = backend.require_pending(wipe(&format!("to-{verb}"))).await;
         server.reload(&policy_text(), &tokens_text()).await;
-        let before = alice.get(&held.id).await.unwrap();
-        let ran =
-            terminal.runs(&[verb, &held.id, "--request-hash", &held.request_hash, "-r", "x"]).await;
-        assert!(ran.out.contains("without approval") && !ran.out.contains("run once"), "{ran:?}");
-        for shown in [before, alice.get(&held.id).await.unwrap()] {
-            assert_eq!(shown.reader_view.unwrap().notices[0].kind(), NoticeKind::NoLongerGated);
-        }
+
+        let view_before = reader_view(&alice, &request.id).await;
+        let command = [verb, &request.id, "--request-hash", &request.request_hash, "-r", "x"];
+        let ran = terminal.runs(&command).await;
+        let view_after = reader_view(&alice, &request.id).await;
+
+        assert_eq!(view_before.notices[0].kind(), NoticeKind::NoLongerGated);
+        assert_eq!(view_after.notices[0].kind(), NoticeKind::NoLongerGated);
+        assert!(ran.out.contains("without approval"), "{ran:?}");
+        assert!(!ran.out.contains("run once"), "{ran:?}");
     }
 }
 
 #[tokio::test]
-async fn repeated_approval_completes_the_quorum_once_an_approver_is_trusted_again() {
+async fn verdict_counts_only_while_its_approver_is_trusted() {
     let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
-    let held = id(&backend.require("w1", "org_token_mint").await);
-    bob.approve(&held).await;
-    let distrusted = policy_text().add_key("distrusted", inline("['tokens:bob']"));
-    server.reload(&distrusted, &tokens_text()).await;
-    assert_eq!(alice.approve(&held).await.state(), ApprovalState::Pending);
+    let id = backend.require_pending(mint_token("w1")).await.id;
+    bob.approve(&id).await;
+
+    // Without Bob's verdict, Alice's doesn't complete the quorum of two.
+    let distrusting = policy_text().add_key("distrusted", inline("['tokens:bob']"));
+    server.reload(&distrusting, &tokens_text()).await;
+    assert_eq!(alice.approve(&id).await.state(), ApprovalState::Pending);
+
+    // Once Bob is trusted again, Alice can repeat her verdict to complete it.
     server.reload(&policy_text(), &tokens_text()).await;
-    let view = alice.get(&held).await.unwrap().reader_view.unwrap();
-    assert_eq!(view.approve(), Eligibility::Allowed);
-    assert_eq!(alice.approve(&held).await.state(), ApprovalState::Approved);
-    assert_eq!(backend.require("w1", "org_token_mint").await.outcome(), Outcome::Approved);
+    assert_eq!(reader_view(&alice, &id).await.approve(), Eligibility::Allowed);
+    assert_eq!(alice.approve(&id).await.state(), ApprovalState::Approved);
+    backend.require_approved(mint_token("w1")).await;
 }
 
-/// Neither the quorum nor the length of the list changes.
+/// Neither the quorum nor the length of `approvers_from` changes here.
 #[tokio::test]
-async fn higher_count_for_a_group_cancels_an_approval() {
-    let with_groups = |groups: &str| {
-        let action = format!(
-            r#"
-            [actions.migrate]
-            approvals_required = 2
-            approvers_from = [{groups}]
-"#
-        );
-        policy_text() + &action
-    };
-    let Fixture { server, backend, .. } = Fixture::new().await;
+async fn needing_more_approvers_from_one_group_cancels_an_approval() {
+    let dba_and_lead = "approvals_required = 2 \n approvers_from = ['tokens:dba', 'tokens:leads']";
+    let two_dbas = "approvals_required = 2 \n approvers_from = ['tokens:dba', 'tokens:dba']";
     let mut tokens = tokens_text();
-    for (name, group) in [("dana", "dba"), ("jonas", "dba"), ("leila", "leads")] {
+    for (name, group) in [("dba-1", "dba"), ("dba-2", "dba"), ("lead", "leads")] {
         tokens += &entry(name, &format!("{name}-token-for-tests"), &["approvers", group]).unwrap();
     }
-    let dana = server.caller("dana").await;
-    let leila = server.caller("leila").await;
-    server.reload(&with_groups("'tokens:dba', 'tokens:leads'"), &tokens).await;
-    let old = id(&backend.require("w1", "migrate").await);
-    dana.approve(&old).await;
-    assert_eq!(leila.approve(&old).await.state(), ApprovalState::Approved);
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    let dba = server.caller("dba-1").await;
+    let lead = server.caller("lead").await;
 
-    server.reload(&with_groups("'tokens:dba', 'tokens:dba'"), &tokens).await;
-    let new = id(&backend.require("w1", "migrate").await);
-    assert_eq!(dana.state(&old).await, ApprovalState::Cancelled);
-    assert_eq!(dana.approve(&new).await.verdicts[0].groups, ["tokens:dba"]);
-    let refused = leila.decide(&new, Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused).1, "GROUP_REQUIRED");
-    server.caller("jonas").await.approve(&new).await;
-    assert_eq!(backend.require("w1", "migrate").await.outcome(), Outcome::Approved);
+    server.reload(&policy_with_wipe_rule(dba_and_lead), &tokens).await;
+    let old_id = backend.require_pending(wipe("w1")).await.id;
+    dba.approve(&old_id).await;
+    assert_eq!(lead.approve(&old_id).await.state(), ApprovalState::Approved);
+
+    server.reload(&policy_with_wipe_rule(two_dbas), &tokens).await;
+    let new_id = backend.require_pending(wipe("w1")).await.id;
+    assert_eq!(dba.state(&old_id).await, ApprovalState::Cancelled);
+
+    // The new request takes only the two DBAs' verdicts.
+    assert_eq!(dba.approve(&new_id).await.verdicts[0].groups, ["tokens:dba"]);
+    let by_lead = lead.decide(&new_id, Decision::Approve).await;
+    assert_error(by_lead, Code::FailedPrecondition, "GROUP_REQUIRED");
+    server.caller("dba-2").await.approve(&new_id).await;
+    backend.require_approved(wipe("w1")).await;
 }

@@ -217,6 +217,24 @@ impl Caller {
         self.require_outcome(call, Outcome::NotRequired).await;
     }
 
+    /// Requests an operation, and has one approver approve it. Returns the unused approval's id.
+    pub async fn obtain_approval(&self, approver: &Self, call: RequireApprovalRequest) -> String {
+        let request = self.require_pending(call).await;
+
+        let approval = approver.in_namespace(&request.namespace).approve(&request.id).await;
+        assert_eq!(approval.state(), ApprovalState::Approved);
+        approval.id
+    }
+
+    /// Starts a call to the gate in another task, so that the test can act while the call waits.
+    pub fn ask_in_background(
+        &self,
+        call: RequireApprovalRequest,
+    ) -> tokio::task::JoinHandle<Result<RequireApprovalResponse, Status>> {
+        let caller = self.clone();
+        tokio::spawn(async move { caller.ask(call).await })
+    }
+
     /// Calls the gate, asserts its outcome, and returns the whole response.
     pub async fn require_outcome(
         &self,
@@ -425,6 +443,13 @@ impl Caller {
         self.put(id, parent, Workspace::default()).await.map(drop)
     }
 
+    /// Registers workspaces in order, each as `(id, parent)`. A root's parent is empty.
+    pub async fn put_tree(&self, workspaces: &[(&str, &str)]) {
+        for (id, parent) in workspaces {
+            self.put_workspace(id, parent).await.unwrap();
+        }
+    }
+
     pub async fn put_tagged(&self, id: &str, parent: &str, tags: &[&str]) -> Result<(), Status> {
         let names = tags.iter().map(ToString::to_string).collect();
         let tags = Some(proto::WorkspaceTags { names });
@@ -511,8 +536,9 @@ pub fn assert_error<T: Debug>(result: Result<T, Status>, code: Code, reason: &st
     status
 }
 
-pub fn is_stopped<T: Debug>(answer: Result<T, Status>) {
-    let refused = answer;
-    let refused = assert_error(refused, Code::FailedPrecondition, "STOPPED");
-    assert!(refused.message().contains("tokens:alice: an agent runs wild"), "{refused:?}");
+/// Asserts that a call was refused because of a stop that Alice made with [`Caller::stop`].
+#[track_caller]
+pub fn assert_stopped<T: Debug>(result: Result<T, Status>) {
+    let status = assert_error(result, Code::FailedPrecondition, "STOPPED");
+    assert!(status.message().contains("tokens:alice: an agent runs wild"), "{status:?}");
 }

@@ -3,7 +3,27 @@
 use approval_client::proto::RequireApprovalRequest;
 use serde_json::json;
 
-use crate::harness::request_with;
+use crate::harness::{request, request_with};
+
+/// A call that needs one approval under the tests' policy.
+pub fn delete_workspace(workspace: &str) -> RequireApprovalRequest {
+    request(workspace, "delete_workspace")
+}
+
+/// A call for a second action that needs one approval.
+pub fn write_secret(workspace: &str) -> RequireApprovalRequest {
+    request(workspace, "secret_write")
+}
+
+/// A call that needs two approvals.
+pub fn mint_token(workspace: &str) -> RequireApprovalRequest {
+    request(workspace, "org_token_mint")
+}
+
+/// A call that needs no approval, because the tests' policy doesn't list its action.
+pub fn ungated(workspace: &str) -> RequireApprovalRequest {
+    request(workspace, "unlisted")
+}
 
 pub fn in_namespace(namespace: &str, call: RequireApprovalRequest) -> RequireApprovalRequest {
     RequireApprovalRequest { namespace: namespace.to_owned(), ..call }

@@ -150,8 +150,16 @@ impl Service {
     }
 
     pub async fn command(&self, id: Uuid, command: Command) -> Result<ApprovalView, Error> {
-        let namespace = Namespace::default_namespace();
+        self.command_in(&Namespace::default_namespace(), id, command).await
+    }
+
+    pub async fn command_in(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+        command: Command,
+    ) -> Result<ApprovalView, Error> {
         let permissions = CommitPermissions::unchecked();
-        self.executor.command(&namespace, id, command, permissions).await?.or_fail()
+        self.executor.command(namespace, id, command, permissions).await?.or_fail()
     }
 }

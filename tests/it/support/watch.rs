@@ -1,7 +1,7 @@
 //! Requests for `WatchApprovals`, and readers of its stream.
 
 use approval_client::proto::{
-    Event, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
+    Event, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart, event::Subject,
     watch_approvals_response::Message,
 };
 
@@ -35,6 +35,17 @@ pub fn after(cursor: &str) -> WatchApprovalsRequest {
 
 pub async fn next(stream: &mut tonic::Streaming<WatchApprovalsResponse>) -> WatchApprovalsResponse {
     stream.message().await.unwrap().unwrap()
+}
+
+/// Skips messages up to the next event about a stop.
+pub async fn next_stop_event(stream: &mut tonic::Streaming<WatchApprovalsResponse>) -> Event {
+    loop {
+        if let Some(Message::Event(event)) = next(stream).await.message
+            && matches!(event.subject, Some(Subject::Stop(_)))
+        {
+            return event;
+        }
+    }
 }
 
 pub fn revision(response: &WatchApprovalsResponse) -> i64 {

@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     documents::{recipe, section},
     edit::Edit,
-    harness::{Caller, assert_error, is_stopped, refusal, request},
+    harness::{Caller, assert_error, assert_stopped, refusal, request},
     poll::eventually,
     requests::{for_person, in_namespace},
     samples::budgets::{refund, use_190},
@@ -85,7 +85,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     let unknown = force("").await;
     assert_eq!(unknown.status.code(), Some(1), "{unknown:?}");
     assert!(String::from_utf8_lossy(&unknown.stderr).contains(&stopped), "{unknown:?}");
-    is_stopped(backend.ask(call.clone()).await);
+    assert_stopped(backend.ask(call.clone()).await);
 
     let lifted = force(approval_display::short_id(&stopped)).await;
     assert!(lifted.status.success(), "{lifted:?}");

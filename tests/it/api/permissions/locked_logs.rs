@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{is_stopped, request},
+    harness::{assert_stopped, request},
     relay::Relay,
     requests::in_namespace,
     server::ServerBuilder,
@@ -56,7 +56,7 @@ async fn few_connections_wait_however_many_logs_are_locked() {
     database.until_count(waiting, 3..).await;
     backend.require("w1", "delete_workspace").await;
     alice.stop("", "").await.unwrap();
-    is_stopped(backend.ask(request("w1", "ungated")).await);
+    assert_stopped(backend.ask(request("w1", "ungated")).await);
     assert!(database.count(waiting).await <= 3);
 
     drop(holder);

@@ -1,90 +1,99 @@
-//! The rules don't trust what the store has read. The owner alters rows here, as a wrong statement
-//! or a mistake in decoding would.
+//! The rules don't trust what the store has read. The schema's owner alters rows here, to imitate a
+//! wrong statement or a mistake in decoding.
 
-use approval_client::proto::{
-    ApprovalState, Decision, Eligibility, Outcome, RequireApprovalRequest,
-};
+use std::fmt::Debug;
+
+use approval_client::proto::{ApprovalState, Decision, Eligibility, RequireApprovalRequest};
 use serde_json::json;
 use tonic::{Code, Status};
 
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{id, refusal, request_with},
+    guarantees::support::COUNT_EVENTS,
+    harness::{assert_error, request_with},
     requests::{for_person, with_key},
     server::Process,
 };
 
-const EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
-
-const TO_SANDBOX: &str =
+const CHANGE_CONTEXTS_TO_SANDBOX: &str =
     r#"UPDATE approval_authority.approvals SET context = '{"environment":"sandbox"}'"#;
 
 fn delete(environment: &str) -> RequireApprovalRequest {
     request_with("w1", "delete_workspace", json!({ "environment": environment }))
 }
 
-async fn alter(database: &Database, statement: &str) {
-    let owner = database.connect().await;
-    owner.batch_execute("SET session_replication_role = replica").await.unwrap();
-    owner.batch_execute(statement).await.unwrap();
+/// Runs statements with the schema's guard triggers disabled.
+async fn alter(database: &Database, statements: &str) {
+    database.execute(&format!("SET session_replication_role = replica; {statements}")).await;
 }
 
-/// Checks that only the log names the approval.
-async fn assert_internal(server: &mut Process, status: &Status, id: &str) {
-    assert_eq!(refusal(status), (Code::Internal, "INTERNAL".to_owned()));
-    assert!(!status.message().contains(id), "{status}");
-    assert!(server.logs("internal error").await.last().unwrap().contains(id));
+/// Asserts that a call failed with `INTERNAL`, and that only the server's log names the approval.
+async fn assert_internal<T: Debug>(server: &mut Process, result: Result<T, Status>, id: &str) {
+    let error = assert_error(result, Code::Internal, "INTERNAL");
+    assert!(!error.message().contains(id), "{error}");
+
+    let log_line = server.logs("internal error").await.pop().unwrap();
+    assert!(log_line.contains(id), "{log_line}");
 }
 
 #[tokio::test]
-async fn approval_for_another_context_or_person_is_not_consumed() {
-    let for_sam = for_person("sam", delete("sandbox"));
-    for unapproved in [delete("production"), for_sam] {
-        let Fixture { database, mut server, backend, .. } = Fixture::spawn().await;
-        let approved = id(&backend.ask(delete("sandbox")).await.unwrap());
-        server.caller("alice").await.approve(&approved).await;
-        let pending = id(&backend.ask(unapproved.clone()).await.unwrap());
-        let point_at_approved = format!(
-            "DELETE FROM approval_authority.open_approvals WHERE approval_id = '{approved}';
-            UPDATE approval_authority.open_approvals SET approval_id = '{approved}'
-            WHERE approval_id = '{pending}'"
-        );
-        alter(&database, &point_at_approved).await;
+async fn approval_for_another_context_is_not_consumed_even_if_the_lookup_returns_it() {
+    assert_sandbox_approval_does_not_allow(delete("production")).await;
+}
 
-        let (refused, beside) = tokio::join!(backend.ask(unapproved), backend.ask(delete("test")));
-        assert_internal(&mut server, &refused.unwrap_err(), &approved).await;
-        assert_eq!(beside.unwrap().outcome(), Outcome::Pending);
-        assert_eq!(backend.state(&approved).await, ApprovalState::Approved);
-        assert_eq!(database.count(EVENTS).await, 4);
-    }
+#[tokio::test]
+async fn approval_for_another_person_is_not_consumed_even_if_the_lookup_returns_it() {
+    assert_sandbox_approval_does_not_allow(for_person("sam", delete("sandbox"))).await;
+}
+
+async fn assert_sandbox_approval_does_not_allow(unapproved_call: RequireApprovalRequest) {
+    let Fixture { database, mut server, backend, alice, .. } = Fixture::spawn().await;
+    let approved_id = backend.obtain_approval(&alice, delete("sandbox")).await;
+    let pending_id = backend.require_pending(unapproved_call.clone()).await.id;
+    let point_lookup_at_approval = format!(
+        "DELETE FROM approval_authority.open_approvals WHERE approval_id = '{approved_id}';
+        UPDATE approval_authority.open_approvals SET approval_id = '{approved_id}'
+        WHERE approval_id = '{pending_id}'"
+    );
+    alter(&database, &point_lookup_at_approval).await;
+
+    // An unrelated call at the same time is not affected.
+    let (result, _unrelated) =
+        tokio::join!(backend.ask(unapproved_call), backend.require_pending(delete("test")));
+
+    assert_internal(&mut server, result, &approved_id).await;
+    assert_eq!(backend.state(&approved_id).await, ApprovalState::Approved);
+    assert_eq!(database.count(COUNT_EVENTS).await, 4, "three requests and one verdict");
 }
 
 #[tokio::test]
 async fn request_whose_context_was_altered_can_only_be_denied() {
     let Fixture { database, mut server, backend, alice, .. } = Fixture::spawn().await;
-    let held = id(&backend.ask(delete("production")).await.unwrap());
-    alter(&database, TO_SANDBOX).await;
+    let id = backend.require_pending(delete("production")).await.id;
 
-    let view = alice.get(&held).await.unwrap().reader_view.unwrap();
+    alter(&database, CHANGE_CONTEXTS_TO_SANDBOX).await;
+
+    // The request is still shown as pending, but it can be neither approved nor joined.
+    let view = alice.get(&id).await.unwrap().reader_view.unwrap();
     assert_ne!(view.approve(), Eligibility::NotPending);
-    let approved = alice.decide(&held, Decision::Approve).await;
-    assert_internal(&mut server, &approved.unwrap_err(), &held).await;
-    let joined = backend.ask(delete("production")).await;
-    assert_internal(&mut server, &joined.unwrap_err(), &held).await;
-    assert_eq!(database.count(EVENTS).await, 1);
+    assert_internal(&mut server, alice.decide(&id, Decision::Approve).await, &id).await;
+    assert_internal(&mut server, backend.ask(delete("production")).await, &id).await;
+    assert_eq!(database.count(COUNT_EVENTS).await, 1);
 
-    assert_eq!(alice.deny(&held).await.state(), ApprovalState::Denied);
-    assert_eq!(backend.ask(delete("production")).await.unwrap().outcome(), Outcome::Denied);
+    // A denial applies to the original operation.
+    assert_eq!(alice.deny(&id).await.state(), ApprovalState::Denied);
+    backend.require_denied(delete("production")).await;
 }
 
 #[tokio::test]
-async fn key_is_not_replayed_for_an_approval_with_another_context() {
-    let Fixture { database, mut server, backend, .. } = Fixture::spawn().await;
-    let attempt = with_key("attempt-1", delete("production"));
-    let held = id(&backend.ask(attempt.clone()).await.unwrap());
-    server.caller("alice").await.approve(&held).await;
-    assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);
-    alter(&database, TO_SANDBOX).await;
-    assert_internal(&mut server, &backend.ask(attempt).await.unwrap_err(), &held).await;
+async fn key_is_not_replayed_for_an_approval_whose_context_was_altered() {
+    let Fixture { database, mut server, backend, alice, .. } = Fixture::spawn().await;
+    let call = with_key("execution-1", delete("production"));
+    let id = backend.obtain_approval(&alice, call.clone()).await;
+    backend.require_approved(call.clone()).await;
+
+    alter(&database, CHANGE_CONTEXTS_TO_SANDBOX).await;
+
+    assert_internal(&mut server, backend.ask(call).await, &id).await;
 }

@@ -1,4 +1,4 @@
-//! Exactly this operation: an approval is for one workspace, action, context and requester.
+//! Exactly this operation: an approval covers one workspace, action, context and requester.
 
 mod altered_rows;
 mod mixed_batches;

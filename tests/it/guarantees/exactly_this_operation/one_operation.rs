@@ -1,161 +1,125 @@
-//! The life of an approval: requested, approved, consumed once, and requested again.
+//! The life of an approval, and the operations that it does not cover.
 
 use approval_client::proto::{
-    self, ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, WatchApprovalsRequest,
-    WatchStart,
+    ApprovalState, EventType, Outcome, RequireApprovalRequest, WatchStart,
 };
-use tonic::Code;
 
 use crate::{
     fixture::Fixture,
-    harness::{context, id, outcome_and_state, refusal, request},
-    watch::events,
+    guarantees::support::{COUNT_APPROVALS, COUNT_EVENTS},
+    harness::{context, id},
+    requests::{delete_workspace, for_person, in_namespace, ungated, write_secret},
+    watch::{events, from},
 };
 
+fn with_context(fields: &[(&str, f64)], call: RequireApprovalRequest) -> RequireApprovalRequest {
+    RequireApprovalRequest { context: Some(context(fields)), ..call }
+}
+
 #[tokio::test]
-async fn an_approval_allows_one_operation() {
+async fn approval_allows_its_operation_once() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let call = delete_workspace("w1");
 
-    let first = backend.require("w1", "delete_workspace").await;
-    assert_eq!(outcome_and_state(&first), (Outcome::Pending, ApprovalState::Pending));
-    let again = backend.require("w1", "delete_workspace").await;
-    assert_eq!(again, first, "a retry joins, and is told the same");
-    let rows = "SELECT count(*) FROM approval_authority.approvals";
-    assert_eq!(database.count(rows).await, 1);
+    // The first call creates a request, and a retry gets the same response.
+    let held = backend.require_outcome(call.clone(), Outcome::Pending).await;
+    let request_id = id(&held);
+    assert_eq!(backend.ask(call.clone()).await.unwrap(), held);
+    assert_eq!(held.approval.unwrap().state(), ApprovalState::Pending);
+    assert_eq!(database.count(COUNT_APPROVALS).await, 1);
 
-    let approved = alice.approve(&id(&first)).await;
+    let approved = alice.approve(&request_id).await;
     assert_eq!(approved.state(), ApprovalState::Approved);
     assert_eq!(approved.verdicts[0].approver, "tokens:alice");
 
-    let through = backend.require("w1", "delete_workspace").await;
-    assert_eq!(outcome_and_state(&through), (Outcome::Approved, ApprovalState::Consumed));
-    assert_eq!(id(&through), id(&first));
-    assert!(!through.replayed);
-    assert_eq!(through.approval.as_ref().unwrap().consumed_by, "tokens:backend");
+    // The next call consumes the approval.
+    let allowed = backend.require_outcome(call.clone(), Outcome::Approved).await;
+    assert!(!allowed.replayed);
+    let consumed = allowed.approval.unwrap();
+    assert_eq!(consumed.id, request_id);
+    assert_eq!(consumed.state(), ApprovalState::Consumed);
+    assert_eq!(consumed.consumed_by, "tokens:backend");
 
-    let held = backend.require("w1", "delete_workspace").await;
-    assert_eq!(outcome_and_state(&held), (Outcome::Pending, ApprovalState::Pending));
-    assert_ne!(id(&held), id(&first), "another approval is asked for");
-
-    alice.approve(&id(&held)).await;
-    let mut other = request("w1", "delete_workspace");
-    other.context = Some(context(&[("force", 1.0)]));
-    let other = backend.ask(other).await.expect("held");
-    assert_eq!(
-        outcome_and_state(&other),
-        (Outcome::Pending, ApprovalState::Pending),
-        "another operation"
-    );
-    assert_ne!(id(&other), id(&held));
+    // The call after that needs a new approval.
+    let new_request = backend.require_pending(call).await;
+    assert_ne!(new_request.id, request_id);
+    assert_eq!(new_request.state(), ApprovalState::Pending);
 }
 
 #[tokio::test]
-async fn an_approval_is_for_its_requester_only() {
-    let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    let held = backend.require("w1", "secret_write").await;
-    alice.approve(&id(&held)).await;
-
-    let somebody_else = server.caller("backend-2").await.require("w1", "secret_write").await;
-    assert_eq!(somebody_else.outcome(), Outcome::Pending);
-    let mut in_a_name = request("w1", "secret_write");
-    in_a_name.on_behalf_of = "mallory".to_owned();
-    let in_a_name = backend.ask(in_a_name).await.expect("held");
-    assert_eq!(in_a_name.outcome(), Outcome::Pending);
-    assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Approved);
-}
-
-#[tokio::test]
-async fn a_request_is_escalated_to_the_parent_at_once() {
-    let Fixture { backend, viewer, admin, .. } = Fixture::new().await;
-    admin.put_workspace("root", "").await.expect("put");
-    admin.put_workspace("child", "root").await.expect("put");
-    let root = backend.require("root", "delete_workspace").await;
-    let child = backend.require("child", "delete_workspace").await;
-    assert_eq!(child.approval.as_ref().unwrap().version, 2);
-
-    let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
-    let received: Vec<_> = events(&viewer, watch, 3)
-        .await
-        .into_iter()
-        .map(|event| {
-            let approval = event.approval().unwrap().clone();
-            (event.r#type(), event.workspace_id, approval.id, approval.version)
-        })
-        .collect();
-    assert_eq!(
-        received,
-        [
-            (EventType::Requested, "root".to_owned(), id(&root), 1),
-            (EventType::Requested, "child".to_owned(), id(&child), 1),
-            (EventType::Escalated, "root".to_owned(), id(&child), 2),
-        ]
-    );
-}
-
-#[tokio::test]
-async fn an_unlisted_action_needs_no_approval_and_writes_nothing() {
-    let Fixture { database, backend, .. } = Fixture::new().await;
-    let answer = backend.require("w1", "read_logs").await;
-    assert_eq!(answer.outcome(), Outcome::NotRequired);
-    assert_eq!(answer.approval, None);
-    assert_eq!(database.count("SELECT count(*) FROM approval_authority.approvals").await, 0);
-    assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
-}
-
-#[tokio::test]
-async fn the_order_of_keys_in_a_context_does_not_matter() {
-    let Fixture { backend, .. } = Fixture::new().await;
-    let mut ask = request("w1", "secret_write");
-    ask.context = Some(context(&[("a", 1.0), ("b", 2.5), ("c", -0.0)]));
-    let first = backend.ask(ask.clone()).await.expect("held");
-    ask.context = Some(context(&[("c", 0.0), ("b", 2.5), ("a", 1.0)]));
-    let second = backend.ask(ask).await.expect("held");
-    assert_eq!(id(&first), id(&second));
-    let approval = first.approval.unwrap();
-    assert_eq!(approval.context, Some(context(&[("a", 1.0), ("b", 2.5), ("c", 0.0)])));
-}
-
-#[tokio::test]
-async fn namespaces_are_separate() {
+async fn approval_allows_no_other_workspace_action_context_or_namespace() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let in_acme = |mut ask: proto::RequireApprovalRequest| {
-        ask.namespace = "acme".to_owned();
-        ask
-    };
-    let ours = backend.require("w1", "delete_workspace").await;
-    let theirs = backend.ask(in_acme(request("w1", "delete_workspace"))).await.expect("held");
-    assert_ne!(id(&ours), id(&theirs));
+    let approval_id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
 
-    let elsewhere = alice.get(&id(&theirs)).await.expect_err("of another namespace");
-    assert_eq!(refusal(&elsewhere), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
-    let elsewhere = alice.decide(&id(&theirs), Decision::Approve).await.expect_err("not here");
-    assert_eq!(refusal(&elsewhere), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
+    for other_operation in [
+        delete_workspace("w2"),
+        write_secret("w1"),
+        with_context(&[("force", 1.0)], delete_workspace("w1")),
+        in_namespace("acme", delete_workspace("w1")),
+    ] {
+        let request = backend.require_pending(other_operation).await;
+        assert_ne!(request.id, approval_id);
+        assert_eq!(request.state(), ApprovalState::Pending);
+    }
 
-    let list = |namespace: &str, token: &str| ListApprovalsRequest {
-        namespace: namespace.to_owned(),
-        page_token: token.to_owned(),
-        page_size: 1,
-        ..Default::default()
-    };
-    backend.require("w2", "delete_workspace").await;
-    let page = alice.list(list("", "")).await.expect("a page");
-    assert!(!page.next_page_token.is_empty());
-    let crossed = alice.list(list("acme", &page.next_page_token)).await.expect_err("crossed");
-    assert_eq!(crossed.code(), Code::InvalidArgument);
+    assert_eq!(backend.require_approved(delete_workspace("w1")).await.id, approval_id);
+}
 
-    let watch = |namespace: &str, cursor: &str| WatchApprovalsRequest {
-        namespace: namespace.to_owned(),
-        after_cursor: cursor.to_owned(),
-        ..Default::default()
-    };
-    let crossed = alice.watch(watch("acme", &page.watch_cursor)).await.expect_err("crossed");
-    assert_eq!(refusal(&crossed), (Code::InvalidArgument, "CURSOR_INVALID".to_owned()));
-    let oldest = WatchApprovalsRequest {
-        namespace: "acme".to_owned(),
-        start: WatchStart::Oldest.into(),
-        ..Default::default()
-    };
-    let seen = events(&alice, oldest, 1).await;
-    assert_eq!(seen[0].revision, 1, "each namespace counts for itself");
-    assert_eq!(seen[0].approval().unwrap().id, id(&theirs));
+#[tokio::test]
+async fn approval_allows_no_other_requester() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    let other_backend = server.caller("backend-2").await;
+    backend.obtain_approval(&alice, write_secret("w1")).await;
+
+    other_backend.require_pending(write_secret("w1")).await;
+    backend.require_pending(for_person("mallory", write_secret("w1"))).await;
+
+    backend.require_approved(write_secret("w1")).await;
+}
+
+#[tokio::test]
+async fn order_of_fields_and_sign_of_zero_do_not_change_the_operation() {
+    let Fixture { backend, .. } = Fixture::new().await;
+    let call = with_context(&[("a", 1.0), ("b", 2.5), ("c", -0.0)], write_secret("w1"));
+    let equivalent_call = with_context(&[("c", 0.0), ("b", 2.5), ("a", 1.0)], write_secret("w1"));
+
+    let request = backend.require_pending(call).await;
+    let joined = backend.require_pending(equivalent_call).await;
+
+    assert_eq!(joined.id, request.id);
+    assert_eq!(request.context, Some(context(&[("a", 1.0), ("b", 2.5), ("c", 0.0)])));
+}
+
+#[tokio::test]
+async fn request_is_escalated_to_the_parent_at_once() {
+    let Fixture { backend, viewer, admin, .. } = Fixture::new().await;
+    admin.put_tree(&[("root", ""), ("child", "root")]).await;
+
+    let in_root = backend.require_pending(delete_workspace("root")).await;
+    let in_child = backend.require_pending(delete_workspace("child")).await;
+
+    assert_eq!(in_child.version, 2);
+    let received = events(&viewer, from(WatchStart::Oldest), 3).await;
+    let expected = [
+        (EventType::Requested, "root", &in_root.id, 1),
+        (EventType::Requested, "child", &in_child.id, 1),
+        (EventType::Escalated, "root", &in_child.id, 2),
+    ];
+    for (event, (event_type, workspace, approval_id, version)) in received.iter().zip(expected) {
+        assert_eq!(event.r#type(), event_type);
+        assert_eq!(event.workspace_id, workspace);
+        assert_eq!(&event.approval().unwrap().id, approval_id);
+        assert_eq!(event.approval().unwrap().version, version);
+    }
+}
+
+#[tokio::test]
+async fn unlisted_action_needs_no_approval_and_writes_nothing() {
+    let Fixture { database, backend, .. } = Fixture::new().await;
+
+    let response = backend.require_outcome(ungated("w1"), Outcome::NotRequired).await;
+
+    assert_eq!(response.approval, None);
+    assert_eq!(database.count(COUNT_APPROVALS).await, 0);
+    assert_eq!(database.count(COUNT_EVENTS).await, 0);
 }

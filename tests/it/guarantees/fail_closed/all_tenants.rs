@@ -1,38 +1,37 @@
-//! The recipe "Stop all tenants" of the offboarding guide, with its limits.
+//! The recipe "Stop all tenants" of the offboarding guide, with its limits. It reloads a policy
+//! without the requester's role, and then stops each tenant.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+};
 
 use approval_client::proto::{ApprovalState, ListApprovalsRequest, OperationResult, Outcome};
 use futures_util::future::join_all;
 use tokio::process::Command;
+use tonic::Code;
 
 use crate::{
     documents::section,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, id, is_stopped, refusal, request},
+    harness::{Caller, assert_error, assert_stopped, id},
     poll::eventually,
     program,
-    requests::in_namespace,
+    requests::{delete_workspace, in_namespace, ungated},
     server::{ServerBuilder, policy_text, tokens_text},
     tool::tool,
 };
 
-const ACTION: &str = "delete_workspace";
 const TENANTS: [&str; 4] = ["acme", "globex", "initech", "hooli"];
 
-/// The backend keeps its admin role, as on a platform.
+/// The backend is no requester any more. It has the admin role, as on a platform.
 fn emergency_policy() -> String {
     policy_text().must_replace("role = \"requester\"", "role = \"admin\"")
 }
 
-async fn approved(backend: &Caller, approver: &Caller, tenant: &str) -> String {
-    let id = id(&backend.in_namespace(tenant).require("w1", ACTION).await);
-    approver.in_namespace(tenant).approve(&id).await;
-    id
-}
-
-async fn consumed_count(approver: &Caller) -> usize {
+async fn count_consumed(approver: &Caller) -> usize {
     let mut count = 0;
     for tenant in TENANTS {
         let request = ListApprovalsRequest {
@@ -49,16 +48,16 @@ async fn consumed_count(approver: &Caller) -> usize {
 #[tokio::test]
 async fn nothing_runs_in_any_tenant_once_every_server_has_reloaded() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
-    let second = ServerBuilder::new(&database.url).start().await;
-    let backends = [backend.clone(), second.caller("backend").await];
-    let unused = join_all(TENANTS.map(|tenant| approved(&backend, &alice, tenant))).await;
-
+    let second_server = ServerBuilder::new(&database.url).start().await;
+    let backends = [backend, second_server.caller("backend").await];
     let is_reloaded = AtomicBool::new(false);
-    let runs = AtomicUsize::new(0);
-    let consume_until_reloaded = async |tenant: &str| {
+    let executions = AtomicUsize::new(0);
+
+    // Each tenant requests, approves and consumes in a loop, while the servers reload.
+    let run_until_reloaded = async |tenant: &str| {
         for backend in backends.iter().cycle() {
             let must_fail = is_reloaded.load(SeqCst);
-            match backend.ask(in_namespace(tenant, request("busy", ACTION))).await {
+            match backend.ask(in_namespace(tenant, delete_workspace("busy"))).await {
                 Err(_) if must_fail => return,
                 Err(_) => {}
                 Ok(response) if must_fail => panic!("answered after the reload: {response:?}"),
@@ -66,60 +65,85 @@ async fn nothing_runs_in_any_tenant_once_every_server_has_reloaded() {
                     alice.in_namespace(tenant).approve(&id(&response)).await;
                 }
                 Ok(_) => {
-                    runs.fetch_add(1, SeqCst);
+                    executions.fetch_add(1, SeqCst);
                 }
             }
         }
     };
-    let (_, consumed) = tokio::join!(join_all(TENANTS.map(consume_until_reloaded)), async {
-        eventually("operations run", async || runs.load(SeqCst) >= 20).await;
-        for server in [&server, &second] {
+    let reload_and_count = async {
+        eventually("operations run", async || executions.load(SeqCst) >= 20).await;
+        for server in [&server, &second_server] {
             server.reload(&emergency_policy(), &tokens_text()).await;
         }
         is_reloaded.store(true, SeqCst);
-        consumed_count(&alice).await
-    });
+        count_consumed(&alice).await
+    };
+    let (_, consumed_at_reload) =
+        tokio::join!(join_all(TENANTS.map(run_until_reloaded)), reload_and_count);
+
+    // Every call fails, even in a new tenant, and nothing more was consumed.
     for backend in &backends {
         for tenant in TENANTS.into_iter().chain(["just-signed-up"]) {
-            for action in [ACTION, "list_secrets"] {
-                let refused = backend.ask(in_namespace(tenant, request("w1", action))).await;
-                assert_eq!(refusal(&refused.unwrap_err()).1, "ROLE_MISSING");
+            for call in [delete_workspace("w1"), ungated("w1")] {
+                let result = backend.ask(in_namespace(tenant, call)).await;
+                assert_error(result, Code::PermissionDenied, "ROLE_MISSING");
             }
         }
     }
-    assert_eq!(consumed_count(&alice).await, consumed);
+    assert_eq!(count_consumed(&alice).await, consumed_at_reload);
+}
 
+#[tokio::test]
+async fn approvals_from_before_the_emergency_do_not_work_after_it() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    let mut old_ids = Vec::new();
+    for tenant in TENANTS {
+        let call = in_namespace(tenant, delete_workspace("w1"));
+        old_ids.push(backend.obtain_approval(&alice, call).await);
+    }
+
+    server.reload(&emergency_policy(), &tokens_text()).await;
     for tenant in TENANTS {
         let staff = alice.in_namespace(tenant);
-        staff.resume(&staff.stop("", "").await.unwrap()).await.unwrap();
+        let stop_id = staff.stop("", "").await.unwrap();
+        staff.resume(&stop_id).await.unwrap();
     }
     server.reload(&policy_text(), &tokens_text()).await;
-    for (tenant, old) in TENANTS.into_iter().zip(unused) {
-        let response = backend.in_namespace(tenant).require("w1", ACTION).await;
-        assert_eq!(response.outcome(), Outcome::Pending);
-        alice.in_namespace(tenant).until_state(&old, ApprovalState::Cancelled).await;
+
+    for (tenant, old_id) in TENANTS.into_iter().zip(old_ids) {
+        backend.require_pending(in_namespace(tenant, delete_workspace("w1"))).await;
+        alice.in_namespace(tenant).until_state(&old_id, ApprovalState::Cancelled).await;
     }
 }
 
 #[tokio::test]
-async fn recipe_has_the_limits_that_the_guide_states() {
+async fn server_that_missed_the_reload_allows_operations_until_the_tenant_is_stopped() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
-    let forgotten = ServerBuilder::new(&database.url).start().await;
-    let running = approved(&backend, &alice, "acme").await;
-    approved(&backend, &alice, "missed").await;
+    let forgotten_server = ServerBuilder::new(&database.url).start().await;
+    let forgotten_backend = forgotten_server.caller("backend").await;
+    let id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
+
+    // The operation runs, and the reloaded server even refuses to record its result.
     server.reload(&emergency_policy(), &tokens_text()).await;
+    forgotten_backend.require_approved(delete_workspace("w1")).await;
+    let report = backend.report(&id, OperationResult::Succeeded, "").await;
+    assert_error(report, Code::PermissionDenied, "ROLE_MISSING");
 
-    let elsewhere = forgotten.caller("backend").await.in_namespace("acme");
-    assert_eq!(elsewhere.require("w1", ACTION).await.outcome(), Outcome::Approved);
-    let report =
-        backend.in_namespace("acme").report(&running, OperationResult::Succeeded, "").await;
-    assert_eq!(refusal(&report.unwrap_err()).1, "ROLE_MISSING");
+    alice.stop("", "").await.unwrap();
+    assert_stopped(forgotten_backend.ask(delete_workspace("w1")).await);
+}
+
+#[tokio::test]
+async fn tenant_that_was_not_stopped_keeps_its_approvals() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    let call = in_namespace("missed", delete_workspace("w1"));
+    backend.obtain_approval(&alice, call.clone()).await;
+
+    server.reload(&emergency_policy(), &tokens_text()).await;
     alice.in_namespace("acme").stop("", "").await.unwrap();
-    is_stopped(elsewhere.ask(in_namespace("acme", request("w1", ACTION))).await);
-
     server.reload(&policy_text(), &tokens_text()).await;
-    let response = backend.in_namespace("missed").require("w1", ACTION).await;
-    assert_eq!(response.outcome(), Outcome::Approved);
+
+    backend.require_approved(call).await;
 }
 
 #[tokio::test]
@@ -129,28 +153,37 @@ async fn guides_commands_resume_only_the_staffs_stops() {
     let Fixture { server, bob, .. } = Fixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("tenants.txt"), "acme\nglobex\n").unwrap();
-    let path = format!("{}:{}", program::directory().display(), std::env::var("PATH").unwrap());
+    let acme_owner = bob.in_namespace("acme");
+    let globex_owner = bob.in_namespace("globex");
+    acme_owner.stop("", "").await.unwrap();
+    let owners_stops = acme_owner.stops().await;
+
+    // The staff stop all tenants.
+    run_guides_script(1, dir.path(), server.address).await;
+    assert_eq!(globex_owner.stops().await.len(), 1);
+
+    // One owner ends the staff's stop, so a `resume` without an id would find only the owner's.
+    let staffs_stop = acme_owner.stops().await.remove(1);
+    acme_owner.resume(&staffs_stop.id).await.unwrap();
+
+    // The staff resume all tenants.
+    run_guides_script(2, dir.path(), server.address).await;
+    assert_eq!(acme_owner.stops().await, owners_stops);
+    assert_eq!(globex_owner.stops().await, []);
+}
+
+/// Runs one of the recipe's shell blocks as Alice. The first block has the number 1.
+async fn run_guides_script(number: usize, dir: &Path, server: SocketAddr) {
     let guide = section("Stop all tenants");
-    let run_block = async |number: usize| {
-        let script = guide.split("```sh").nth(number).unwrap().split("```").next().unwrap();
-        let mut shell = program::isolated(Command::new("sh"), &["-c", script]);
-        shell.current_dir(dir.path()).env("PATH", &path).env("REASON", "an emergency");
-        shell.env("APPROVAL_AUTHORITY_SERVER", server.address.to_string());
-        shell.env("APPROVAL_AUTHORITY_TOKEN", "alice-token-for-tests");
-        let ran = program::run(shell).await;
-        assert!(ran.code == Some(0) && !ran.out.contains("NOT "), "{ran:?}");
-    };
-    let acme = bob.in_namespace("acme");
-    let globex = bob.in_namespace("globex");
-    acme.stop("", "").await.unwrap();
-    let own_stops = acme.stops().await;
+    let script = guide.split("```sh").nth(number).unwrap().split("```").next().unwrap();
+    let path = format!("{}:{}", program::directory().display(), std::env::var("PATH").unwrap());
 
-    run_block(1).await;
-    assert_eq!(globex.stops().await.len(), 1);
-    // The owner ends the staff's stop, so a `resume` without an id would find only their own.
-    acme.resume(&acme.stops().await[1].id).await.unwrap();
-    run_block(2).await;
+    let mut shell = program::isolated(Command::new("sh"), &["-c", script]);
+    shell.current_dir(dir).env("PATH", &path).env("REASON", "an emergency");
+    shell.env("APPROVAL_AUTHORITY_SERVER", server.to_string());
+    shell.env("APPROVAL_AUTHORITY_TOKEN", "alice-token-for-tests");
+    let ran = program::run(shell).await;
 
-    assert_eq!(acme.stops().await, own_stops);
-    assert_eq!(globex.stops().await, []);
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert!(!ran.out.contains("NOT "), "{ran:?}");
 }

@@ -2,34 +2,27 @@
 
 use std::time::Duration;
 
-use approval_client::proto::ApprovalState;
+use approval_client::proto::{ApprovalState, RequireApprovalRequest, WatchStart};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 
-use super::timeouts::{fails_by_deadline, verdict};
+use super::timeouts::HttpCall;
 use crate::{
-    database::Database,
     fixture::Fixture,
-    harness::{TestServer, id},
+    guarantees::support::HeldLock,
     poll::eventually,
+    requests::{delete_workspace, with_wait},
+    watch::{self, next_stop_event},
 };
-
-const LOCK_LOG: &str = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
 
 /// Cancels a call while it waits for the log's lock, and then releases the lock. It uses HTTP/1,
 /// where the end of the connection shows that the server has noticed the cancellation.
-async fn cancel_while_locked(
-    database: &Database,
-    server: &TestServer,
-    subject: &str,
-    method: &str,
-    message: Value,
-) {
-    let holder = database.connect().await;
-    holder.batch_execute(LOCK_LOG).await.unwrap();
+async fn cancel_while_locked(fixture: &Fixture, subject: &str, method: &str, message: &Value) {
+    let lock = HeldLock::on_log(&fixture.database, "default").await;
+
     let body = message.to_string();
     let request = format!(
         "POST /approvals.v1.{method} HTTP/1.1\r\nhost: x\r\n\
@@ -37,59 +30,106 @@ async fn cancel_while_locked(
          content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
-    let mut socket = TcpStream::connect(server.address).await.unwrap();
+    let mut socket = TcpStream::connect(fixture.server.address).await.unwrap();
     socket.write_all(request.as_bytes()).await.unwrap();
-    database.until_a_lock_is_waited_for().await;
+    fixture.database.until_a_lock_is_waited_for().await;
+
     socket.shutdown().await.unwrap();
-    assert_eq!(socket.read_to_end(&mut Vec::new()).await.unwrap(), 0, "no response");
-    holder.batch_execute("ROLLBACK").await.unwrap();
+    let response_bytes = socket.read_to_end(&mut Vec::new()).await.unwrap();
+    assert_eq!(response_bytes, 0);
+    lock.release().await;
+}
+
+/// Regression: a call that was cancelled while the log was locked still consumed its approval.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cancelled_call_consumes_no_approval() {
+    assert_cancelling_leaves_the_approval(delete_workspace("w1")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cancelled_waiting_call_consumes_no_approval() {
+    assert_cancelling_leaves_the_approval(with_wait(60, delete_workspace("w1"))).await;
+}
+
+async fn assert_cancelling_leaves_the_approval(call: RequireApprovalRequest) {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let approval_id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
+    backend.require_pending(delete_workspace("w2")).await;
+
+    let lock = HeldLock::on_log(&database, "default").await;
+    let blocked = backend.ask_in_background(call);
+    database.until_a_lock_is_waited_for().await;
+    blocked.abort();
+
+    // These retries need no lock. They share the connection, so the server reads them after the
+    // cancellation.
+    for _ in 0..3 {
+        backend.require_pending(delete_workspace("w2")).await;
+    }
+    lock.release().await;
+    // This new request queues behind the cancelled call, if that still runs.
+    backend.require_pending(delete_workspace("w3")).await;
+
+    assert_eq!(alice.state(&approval_id).await, ApprovalState::Approved);
+    backend.require_approved(delete_workspace("w1")).await;
 }
 
 #[tokio::test]
-async fn cancelled_put_does_not_bring_an_old_tag_back() {
-    let Fixture { database, server, admin, .. } = Fixture::new().await;
-    admin.put_tagged("w1", "", &["small-team"]).await.unwrap();
-    let put = json!({ "workspace": { "id": "w1", "tags": { "names": ["single-user"] } } });
-    cancel_while_locked(&database, &server, "admin", "WorkspaceService/PutWorkspace", put).await;
+async fn cancelled_put_changes_no_tag() {
+    let fixture = Fixture::new().await;
+    fixture.admin.put_tagged("w1", "", &["small-team"]).await.unwrap();
 
-    // This queues behind the cancelled call.
-    admin.put_workspace("w2", "").await.unwrap();
-    let relaxed = "SELECT count(*) FROM approval_authority.workspaces WHERE tags ? 'single-user'";
-    assert_eq!(database.count(relaxed).await, 0);
+    let put = json!({ "workspace": { "id": "w1", "tags": { "names": ["single-user"] } } });
+    cancel_while_locked(&fixture, "admin", "WorkspaceService/PutWorkspace", &put).await;
+    // This call queues behind the cancelled one.
+    fixture.admin.put_workspace("w2", "").await.unwrap();
+
+    let count_tagged =
+        "SELECT count(*) FROM approval_authority.workspaces WHERE tags ? 'single-user'";
+    assert_eq!(fixture.database.count(count_tagged).await, 0);
 }
 
 #[tokio::test]
 async fn cancelled_verdict_approves_nothing() {
-    let Fixture { database, server, backend, bob, .. } = Fixture::new().await;
-    let pending = id(&backend.require("w1", "delete_workspace").await);
-    let (_, approve) = verdict("default", &pending);
-    cancel_while_locked(&database, &server, "alice", "ApprovalService/Decide", approve).await;
-    assert_eq!(bob.deny(&pending).await.state(), ApprovalState::Denied);
+    let fixture = Fixture::new().await;
+    let request_id = fixture.backend.require_pending(delete_workspace("w1")).await.id;
+
+    let approve = HttpCall::approve("default", &request_id).message;
+    cancel_while_locked(&fixture, "alice", "ApprovalService/Decide", &approve).await;
+
+    // Only a request that is still pending can be denied.
+    assert_eq!(fixture.bob.deny(&request_id).await.state(), ApprovalState::Denied);
 }
 
 #[tokio::test]
 async fn resume_that_is_cancelled_or_times_out_leaves_the_stop() {
-    let Fixture { database, server, alice, .. } = Fixture::new().await;
-    let stop_id = alice.stop("", "").await.unwrap();
+    let fixture = Fixture::new().await;
+    let stop_id = fixture.alice.stop("", "").await.unwrap();
     let message = json!({ "stopId": stop_id, "reason": "by mistake" });
-    cancel_while_locked(&database, &server, "alice", "ApprovalService/Resume", message.clone())
-        .await;
 
-    let holder = database.connect().await;
-    holder.batch_execute(LOCK_LOG).await.unwrap();
-    let deadline = Duration::from_millis(500);
-    let (_, error) =
-        fails_by_deadline(server.address, "alice", ("Resume", message), deadline).await;
-    assert!(error.ends_with("this attempt changed nothing"), "{error}");
-    holder.batch_execute("ROLLBACK").await.unwrap();
-    alice.resume(&stop_id).await.expect("the stop is still active");
+    cancel_while_locked(&fixture, "alice", "ApprovalService/Resume", &message).await;
+
+    let lock = HeldLock::on_log(&fixture.database, "default").await;
+    let resume = HttpCall { subject: "alice", method: "Resume", message };
+    let error = resume.expect_error(fixture.server.address, Duration::from_millis(500)).await;
+    assert!(error.message.ends_with("this attempt changed nothing"), "{error:?}");
+    lock.release().await;
+
+    // A resume also succeeds if the stop has ended, so the log must show which call ended it.
+    fixture.alice.resume(&stop_id).await.unwrap();
+    let mut stream = fixture.alice.watch(watch::from(WatchStart::Oldest)).await.unwrap();
+    let _stopped = next_stop_event(&mut stream).await;
+    let resumed = next_stop_event(&mut stream).await;
+    assert_eq!(resumed.note, "it is off", "the reason of the last call");
 }
 
 #[tokio::test]
 async fn cancelled_stop_takes_effect() {
-    let Fixture { database, server, alice, .. } = Fixture::new().await;
-    alice.stop("w1", "").await.unwrap();
-    let message = json!({ "workspaceId": "w2", "reason": "an incident" });
-    cancel_while_locked(&database, &server, "alice", "ApprovalService/Stop", message).await;
-    eventually("the second stop exists", async || alice.stops().await.len() >= 2).await;
+    let fixture = Fixture::new().await;
+    fixture.alice.stop("w1", "").await.unwrap();
+
+    let stop = json!({ "workspaceId": "w2", "reason": "an incident" });
+    cancel_while_locked(&fixture, "alice", "ApprovalService/Stop", &stop).await;
+
+    eventually("the second stop exists", async || fixture.alice.stops().await.len() >= 2).await;
 }

@@ -1,8 +1,11 @@
-//! An invalid request gets one error that names every invalid field.
+//! An invalid request gets one error that names every invalid field, and a valid one gets a
+//! response that its client can read.
+
+use std::fmt::Debug;
 
 use approval_client::proto::{
-    self, DecideRequest, GetApprovalRequest, ListApprovalsRequest, RequireApprovalRequest,
-    WatchApprovalsRequest,
+    self, Approval, ApprovalState, DecideRequest, Decision, GetPolicyRequest, ListApprovalsRequest,
+    ListApprovalsResponse, RequireApprovalRequest, WatchApprovalsRequest,
 };
 use prost_types::{ListValue, Struct, Value, value::Kind};
 use tonic::{Code, Status};
@@ -10,21 +13,22 @@ use tonic_types::StatusExt;
 
 use crate::{
     fixture::Fixture,
-    harness::{context, id, refusal, request},
+    harness::{Caller, assert_error, context},
+    requests::write_secret,
 };
 
-/// The fields that a refusal names.
-fn fields(refused: &Status) -> Vec<String> {
-    assert_eq!(refusal(refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
-    let details = refused.get_error_details();
-    let violations = &details.bad_request().expect("violations").field_violations;
-    violations.iter().map(|violation| violation.field.clone()).collect()
+/// Asserts that a call failed with `FIELD_INVALID`, and returns the fields that the error names.
+#[track_caller]
+fn invalid_fields<T: Debug>(result: Result<T, Status>) -> Vec<String> {
+    let error = assert_error(result, Code::InvalidArgument, "FIELD_INVALID");
+    let violations = error.get_details_bad_request().unwrap().field_violations;
+    violations.into_iter().map(|violation| violation.field).collect()
 }
 
 #[tokio::test]
-async fn all_violations_are_named_at_once() {
-    let Fixture { backend, alice, .. } = Fixture::new().await;
-    let all_wrong = RequireApprovalRequest {
+async fn require_approval_names_all_its_invalid_fields() {
+    let Fixture { backend, .. } = Fixture::new().await;
+    let request = RequireApprovalRequest {
         namespace: "Acme!".to_owned(),
         workspace_id: String::new(),
         action: "Delete Workspace".to_owned(),
@@ -35,8 +39,11 @@ async fn all_violations_are_named_at_once() {
         on_behalf_of: "o".repeat(257),
         approval_id: "7".to_owned(),
     };
+
+    let fields = invalid_fields(backend.ask(request).await);
+
     assert_eq!(
-        fields(&backend.ask(all_wrong).await.expect_err("wrong")),
+        fields,
         [
             "namespace",
             "workspace_id",
@@ -49,7 +56,12 @@ async fn all_violations_are_named_at_once() {
             "on_behalf_of"
         ]
     );
-    let all_wrong = DecideRequest {
+}
+
+#[tokio::test]
+async fn decide_names_all_its_invalid_fields() {
+    let Fixture { mut alice, .. } = Fixture::new().await;
+    let request = DecideRequest {
         namespace: "-".repeat(64),
         approval_id: "7".to_owned(),
         decision: 9,
@@ -58,12 +70,19 @@ async fn all_violations_are_named_at_once() {
         last_run_id: "last".to_owned(),
         allow_retry: false,
     };
-    let refused = alice.approvals.clone().decide(all_wrong).await.expect_err("wrong");
+
+    let fields = invalid_fields(alice.approvals.decide(request).await);
+
     assert_eq!(
-        fields(&refused),
+        fields,
         ["namespace", "approval_id", "decision", "reason", "request_hash", "last_run_id"]
     );
-    let all_wrong = ListApprovalsRequest {
+}
+
+#[tokio::test]
+async fn reads_name_all_their_invalid_fields() {
+    let Fixture { alice, .. } = Fixture::new().await;
+    let list = ListApprovalsRequest {
         namespace: "!".to_owned(),
         workspace_ids: vec!["fine".to_owned(), String::new()],
         states: vec![1, 0],
@@ -71,180 +90,23 @@ async fn all_violations_are_named_at_once() {
         page_size: -1,
         ..Default::default()
     };
-    let refused = alice.list(all_wrong).await.expect_err("wrong");
-    assert_eq!(
-        fields(&refused),
-        ["namespace", "workspace_ids[1]", "states", "actions[0]", "page_size"]
-    );
-    let all_wrong = WatchApprovalsRequest {
+    let watch = WatchApprovalsRequest {
         namespace: "!".to_owned(),
         event_types: vec![77],
         start: 5,
         ..Default::default()
     };
-    let refused = alice.watch(all_wrong).await.expect_err("wrong");
-    assert_eq!(fields(&refused), ["namespace", "event_types", "start"]);
-    let nothing = GetApprovalRequest::default();
-    let refused = alice.approvals.clone().get_approval(nothing).await.expect_err("wrong");
-    assert_eq!(fields(&refused), ["approval_id"]);
+
+    assert_eq!(
+        invalid_fields(alice.list(list).await),
+        ["namespace", "workspace_ids[1]", "states", "actions[0]", "page_size"]
+    );
+    assert_eq!(invalid_fields(alice.watch(watch).await), ["namespace", "event_types", "start"]);
+    assert_eq!(invalid_fields(alice.get("").await), ["approval_id"]);
 }
 
 #[tokio::test]
-async fn a_denial_needs_a_reason() {
-    let Fixture { backend, alice, .. } = Fixture::new().await;
-    let held = backend.require("w1", "secret_write").await;
-    let deny = DecideRequest {
-        approval_id: id(&held),
-        decision: proto::Decision::Deny.into(),
-        reason: " \n".to_owned(),
-        ..Default::default()
-    };
-    let refused = alice.approvals.clone().decide(deny).await.expect_err("no reason");
-    assert_eq!(fields(&refused), ["reason"]);
-}
-
-#[tokio::test]
-async fn a_verdict_with_another_request_hash_is_refused() {
-    let Fixture { backend, alice, .. } = Fixture::new().await;
-    let held = backend.require("w1", "secret_write").await;
-    let decide = |request_hash: &str| DecideRequest {
-        approval_id: id(&held),
-        decision: proto::Decision::Approve.into(),
-        request_hash: request_hash.to_owned(),
-        ..Default::default()
-    };
-    let other = alice.approvals.clone().decide(decide(&"0".repeat(64))).await.expect_err("other");
-    assert_eq!(refusal(&other), (Code::Aborted, "HASH_MISMATCH".to_owned()));
-    let shown = held.approval.as_ref().unwrap().request_hash.clone();
-    alice.approvals.clone().decide(decide(&shown)).await.expect("what was shown");
-}
-
-#[tokio::test]
-async fn a_late_verdict_gets_the_state_of_the_approval() {
-    let Fixture { backend, alice, bob, .. } = Fixture::new().await;
-    let held = backend.require("w1", "secret_write").await;
-    alice.deny(&id(&held)).await;
-    let late = bob.decide(&id(&held), proto::Decision::Approve).await.expect_err("settled");
-    assert_eq!(refusal(&late), (Code::FailedPrecondition, "NOT_PENDING".to_owned()));
-    let details = late.get_error_details();
-    assert_eq!(details.error_info().unwrap().metadata["state"], "DENIED");
-    let missing = "01890000-0000-7000-8000-000000000000";
-    let missing = bob.decide(missing, proto::Decision::Approve).await.expect_err("no such");
-    assert_eq!(refusal(&missing), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
-}
-
-#[tokio::test]
-async fn context_limits_are_enforced() {
-    let Fixture { backend, .. } = Fixture::new().await;
-    let with = |context: proto::Struct| {
-        let mut ask = request("w1", "secret_write");
-        ask.context = Some(context);
-        ask
-    };
-    let of = |kind: Option<Kind>| -> proto::Struct {
-        Struct { fields: [("k".to_owned(), Value { kind })].into_iter().collect() }.into()
-    };
-    let text = |length: usize| of(Some(Kind::StringValue("x".repeat(length))));
-    let nested = |levels: usize| {
-        // The context and the innermost list are levels too.
-        let mut value = Value { kind: Some(Kind::ListValue(ListValue::default())) };
-        for _ in 2..levels {
-            value = Value { kind: Some(Kind::ListValue(ListValue { values: vec![value] })) };
-        }
-        of(value.kind)
-    };
-    let around = r#"{"k":""}"#.len();
-    for fine in [
-        text(64 * 1024 - around),
-        nested(32),
-        context(&[("n", 9_007_199_254_740_991.0)]),
-        of(Some(Kind::StringValue("a\0b\u{202e}".to_owned()))),
-    ] {
-        let held = backend.ask(with(fine.clone())).await.expect("within limits");
-        assert_eq!(held.approval.unwrap().context, Some(fine));
-    }
-    for wrong in [
-        text(64 * 1024 - around + 1),
-        nested(33),
-        nested(200),
-        context(&[("n", 9_007_199_254_740_992.0)]),
-        context(&[("n", f64::INFINITY)]),
-        of(None),
-    ] {
-        let refused = backend.ask(with(wrong)).await.expect_err("over a limit");
-        assert_eq!(fields(&refused), ["context"]);
-    }
-    let refused = backend.ask(with(text(600 * 1024))).await.expect_err("far too long");
-    assert_eq!(fields(&refused), ["request"], "before it is read");
-}
-
-#[tokio::test]
-async fn lists_have_pages_with_the_newest_approvals_first() {
-    let Fixture { backend, alice, .. } = Fixture::new().await;
-    let mut expected = Vec::new();
-    for number in 0..7 {
-        expected.insert(0, id(&backend.require(&format!("w{number}"), "secret_write").await));
-    }
-    let mut list = ListApprovalsRequest { page_size: 3, ..Default::default() };
-    let mut listed = Vec::new();
-    let mut pages = 0;
-    loop {
-        let page = alice.list(list.clone()).await.expect("a page");
-        assert_eq!(page.watch_cursor.is_empty(), pages > 0, "on the first page");
-        listed.extend(page.approvals.into_iter().map(|approval| approval.id));
-        pages += 1;
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        list.page_token = page.next_page_token;
-    }
-    assert_eq!((listed, pages), (expected.clone(), 3));
-
-    alice.approve(&expected[0]).await;
-    let approved = ListApprovalsRequest {
-        states: vec![proto::ApprovalState::Approved.into()],
-        actions: vec!["secret_write".to_owned()],
-        ..Default::default()
-    };
-    let page = alice.list(approved.clone()).await.expect("a page");
-    assert_eq!(page.approvals.len(), 1);
-    let older = ListApprovalsRequest { before_id: expected[0].clone(), ..Default::default() };
-    let older = alice.list(older).await.expect("a page").approvals;
-    assert_eq!(older.into_iter().map(|approval| approval.id).collect::<Vec<_>>(), expected[1..]);
-    let mistaken = ListApprovalsRequest { page_token: expected[0].clone(), ..approved };
-    let refused = alice.list(mistaken).await.expect_err("no token");
-    assert_eq!(fields(&refused), ["page_token"]);
-}
-
-/// Regression: a dozen requests with the largest context made a page too large for clients.
-#[tokio::test]
-async fn no_page_is_too_large_for_a_client() {
-    let Fixture { backend, alice, .. } = Fixture::new().await;
-    let ones = vec![Value { kind: Some(Kind::NumberValue(1.0)) }; 32_000];
-    let large = Value { kind: Some(Kind::ListValue(ListValue { values: ones })) };
-    let context: proto::Struct =
-        Struct { fields: [("k".to_owned(), large)].into_iter().collect() }.into();
-    for number in 0..12 {
-        let mut ask = request(&format!("w{number}"), "secret_write");
-        ask.context = Some(context.clone());
-        backend.ask(ask).await.expect("held");
-    }
-    let mut list = ListApprovalsRequest::default();
-    let mut listed = 0;
-    loop {
-        // The client refuses a message of more than 4 MiB.
-        let page = alice.list(list.clone()).await.expect("a page");
-        listed += page.approvals.len();
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        list.page_token = page.next_page_token;
-    }
-    assert_eq!(listed, 12);
-}
-
-#[tokio::test]
-async fn long_lists_of_violations_are_shortened() {
+async fn error_names_at_most_twenty_invalid_items_of_each_list() {
     let Fixture { alice, .. } = Fixture::new().await;
     let list = ListApprovalsRequest {
         workspace_ids: vec![String::new(); 1_000],
@@ -252,29 +114,235 @@ async fn long_lists_of_violations_are_shortened() {
         page_size: -1,
         ..Default::default()
     };
-    let named = fields(&alice.list(list).await.expect_err("wrong"));
-    let of = |list: &str| named.iter().filter(|field| field.starts_with(list)).count();
-    assert_eq!((of("workspace_ids"), of("actions"), of("page_size")), (20, 20, 1));
-    let too_many = ListApprovalsRequest {
+
+    let fields = invalid_fields(alice.list(list).await);
+
+    for (prefix, expected_count) in [("workspace_ids", 20), ("actions", 20), ("page_size", 1)] {
+        let count = fields.iter().filter(|field| field.starts_with(prefix)).count();
+        assert_eq!(count, expected_count, "{prefix}");
+    }
+}
+
+#[tokio::test]
+async fn list_with_too_many_items_is_named_as_a_whole() {
+    let Fixture { alice, .. } = Fixture::new().await;
+    let list = ListApprovalsRequest {
         workspace_ids: vec!["w1".to_owned(); 1_001],
         states: vec![1; 101],
         actions: vec!["deploy".to_owned(); 51],
         ..Default::default()
     };
-    let named = fields(&alice.list(too_many).await.expect_err("too many"));
-    assert_eq!(named, ["workspace_ids", "states", "actions"]);
+
+    let fields = invalid_fields(alice.list(list).await);
+
+    assert_eq!(fields, ["workspace_ids", "states", "actions"]);
 }
 
 #[tokio::test]
-async fn active_policy_can_be_read() {
+async fn denial_needs_a_reason() {
+    let Fixture { backend, mut alice, .. } = Fixture::new().await;
+    let deny = DecideRequest {
+        approval_id: backend.require_pending(write_secret("w1")).await.id,
+        decision: Decision::Deny.into(),
+        reason: " \n".to_owned(),
+        ..Default::default()
+    };
+
+    let fields = invalid_fields(alice.approvals.decide(deny).await);
+
+    assert_eq!(fields, ["reason"]);
+}
+
+#[tokio::test]
+async fn verdict_with_another_request_hash_is_refused() {
+    let Fixture { backend, mut alice, .. } = Fixture::new().await;
+    let request = backend.require_pending(write_secret("w1")).await;
+    let with_right_hash = DecideRequest {
+        approval_id: request.id,
+        decision: Decision::Approve.into(),
+        request_hash: request.request_hash,
+        ..Default::default()
+    };
+    let with_wrong_hash = DecideRequest { request_hash: "0".repeat(64), ..with_right_hash.clone() };
+
+    assert_error(alice.approvals.decide(with_wrong_hash).await, Code::Aborted, "HASH_MISMATCH");
+    alice.approvals.decide(with_right_hash).await.unwrap();
+}
+
+#[tokio::test]
+async fn late_verdict_is_told_the_state_of_the_request() {
+    let Fixture { backend, alice, bob, .. } = Fixture::new().await;
+    let request_id = backend.require_pending(write_secret("w1")).await.id;
+    alice.deny(&request_id).await;
+
+    let result = bob.decide(&request_id, Decision::Approve).await;
+
+    let error = assert_error(result, Code::FailedPrecondition, "NOT_PENDING");
+    assert_eq!(error.get_details_error_info().unwrap().metadata["state"], "DENIED");
+}
+
+#[tokio::test]
+async fn verdict_on_an_unknown_request_is_refused() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    backend.require_pending(write_secret("w1")).await;
+
+    let result = alice.decide("01890000-0000-7000-8000-000000000000", Decision::Approve).await;
+
+    assert_error(result, Code::NotFound, "APPROVAL_NOT_FOUND");
+}
+
+const MAX_CONTEXT_BYTES: usize = 64 * 1024;
+
+/// The largest integer that JSON parsers agree on (RFC 7493 section 2.2).
+const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
+
+fn call_with(workspace: &str, context: proto::Struct) -> RequireApprovalRequest {
+    RequireApprovalRequest { context: Some(context), ..write_secret(workspace) }
+}
+
+/// The context `{"k": VALUE}`.
+fn context_with_value(kind: Option<Kind>) -> proto::Struct {
+    Struct { fields: [("k".to_owned(), Value { kind })].into_iter().collect() }.into()
+}
+
+/// A context whose JSON has exactly this length.
+fn context_of_size(bytes: usize) -> proto::Struct {
+    let text = "x".repeat(bytes - r#"{"k":""}"#.len());
+    context_with_value(Some(Kind::StringValue(text)))
+}
+
+/// Nested lists. The context itself and the innermost list count as levels too.
+fn context_of_depth(levels: usize) -> proto::Struct {
+    let mut list = Kind::ListValue(ListValue::default());
+    for _ in 2..levels {
+        list = Kind::ListValue(ListValue { values: vec![Value { kind: Some(list) }] });
+    }
+    context_with_value(Some(list))
+}
+
+#[tokio::test]
+async fn context_at_a_limit_is_stored_unchanged() {
+    let Fixture { backend, .. } = Fixture::new().await;
+
+    for context in [
+        context_of_size(MAX_CONTEXT_BYTES),
+        context_of_depth(32),
+        context(&[("n", MAX_SAFE_INTEGER)]),
+        context_with_value(Some(Kind::StringValue("a\0b\u{202e}".to_owned()))),
+    ] {
+        let request = backend.require_pending(call_with("w1", context.clone())).await;
+        assert_eq!(request.context, Some(context));
+    }
+}
+
+#[tokio::test]
+async fn context_over_a_limit_is_refused() {
+    let Fixture { backend, .. } = Fixture::new().await;
+
+    for context in [
+        context_of_size(MAX_CONTEXT_BYTES + 1),
+        context_of_depth(33),
+        context_of_depth(200),
+        context(&[("n", MAX_SAFE_INTEGER + 1.0)]),
+        context(&[("n", f64::INFINITY)]),
+        context_with_value(None),
+    ] {
+        assert_eq!(invalid_fields(backend.ask(call_with("w1", context)).await), ["context"]);
+    }
+
+    // A far larger request is refused before its fields are read.
+    let oversized = call_with("w1", context_of_size(600 * 1024));
+    assert_eq!(invalid_fields(backend.ask(oversized).await), ["request"]);
+}
+
+async fn all_pages(caller: &Caller, mut list: ListApprovalsRequest) -> Vec<ListApprovalsResponse> {
+    let mut pages = Vec::new();
+    loop {
+        let page = caller.list(list.clone()).await.unwrap();
+        list.page_token.clone_from(&page.next_page_token);
+        pages.push(page);
+        if list.page_token.is_empty() {
+            return pages;
+        }
+    }
+}
+
+fn ids(approvals: &[Approval]) -> Vec<String> {
+    approvals.iter().map(|approval| approval.id.clone()).collect()
+}
+
+/// Returns the ids of the new requests, newest first.
+async fn create_seven_requests(backend: &Caller) -> Vec<String> {
+    let mut ids = Vec::new();
+    for number in 0..7 {
+        ids.insert(0, backend.require_pending(write_secret(&format!("w{number}"))).await.id);
+    }
+    ids
+}
+
+#[tokio::test]
+async fn list_has_pages_with_the_newest_approvals_first() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let newest_first = create_seven_requests(&backend).await;
+
+    let pages =
+        all_pages(&alice, ListApprovalsRequest { page_size: 3, ..Default::default() }).await;
+
+    let listed: Vec<_> = pages.iter().flat_map(|page| ids(&page.approvals)).collect();
+    assert_eq!(listed, newest_first);
+    let has_watch_cursor: Vec<_> = pages.iter().map(|page| !page.watch_cursor.is_empty()).collect();
+    assert_eq!(has_watch_cursor, [true, false, false], "only the first of three pages has one");
+}
+
+#[tokio::test]
+async fn list_is_filtered_by_state_action_and_position() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let newest_first = create_seven_requests(&backend).await;
+    let newest_id = &newest_first[0];
+    alice.approve(newest_id).await;
+
+    let approved = ListApprovalsRequest {
+        states: vec![ApprovalState::Approved.into()],
+        actions: vec!["secret_write".to_owned()],
+        ..Default::default()
+    };
+    assert_eq!(ids(&alice.list(approved.clone()).await.unwrap().approvals), newest_first[..1]);
+
+    let older = ListApprovalsRequest { before_id: newest_id.clone(), ..Default::default() };
+    assert_eq!(ids(&alice.list(older).await.unwrap().approvals), newest_first[1..]);
+
+    // An id is a position only as `before_id`.
+    let id_as_token = ListApprovalsRequest { page_token: newest_id.clone(), ..approved };
+    assert_eq!(invalid_fields(alice.list(id_as_token).await), ["page_token"]);
+}
+
+/// Regression: a dozen requests with the largest context made a page too large for clients.
+#[tokio::test]
+async fn no_page_is_too_large_for_a_client() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let values = vec![Value { kind: Some(Kind::NumberValue(1.0)) }; 32_000];
+    let context = context_with_value(Some(Kind::ListValue(ListValue { values })));
+    for number in 0..12 {
+        backend.require_pending(call_with(&format!("w{number}"), context.clone())).await;
+    }
+
+    // The client refuses a message of more than 4 MiB.
+    let pages = all_pages(&alice, ListApprovalsRequest::default()).await;
+
+    assert_eq!(pages.iter().map(|page| page.approvals.len()).sum::<usize>(), 12);
+}
+
+#[tokio::test]
+async fn requester_can_read_the_policy_that_its_request_was_made_under() {
     let Fixture { mut backend, .. } = Fixture::new().await;
-    let policy = backend.approvals.get_policy(proto::GetPolicyRequest {}).await.unwrap();
-    let policy = policy.into_inner();
+    let request = backend.require_pending(write_secret("w1")).await;
+
+    let policy = backend.approvals.get_policy(GetPolicyRequest {}).await.unwrap().into_inner();
+
+    assert_eq!(policy.digest, request.policy_digest);
     let actions: Vec<&str> = policy.actions.iter().map(|rule| rule.action.as_str()).collect();
     assert_eq!(
         actions,
         ["delete_workspace", "deprovision_workspace", "org_token_mint", "secret_write"]
     );
-    let held = backend.require("w1", "secret_write").await;
-    assert_eq!(held.approval.unwrap().policy_digest, policy.digest);
 }

@@ -1,232 +1,240 @@
-//! Slow calls use the stops and permissions at the time of the response, not of the request.
+//! A slow call uses the stops and permissions at the time of its response, not of its request.
 
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
-use approval_client::proto::RequireApprovalResponse;
+use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 use approval_engine::background::stops::Stops;
-use approval_service::proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest};
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use nix::sys::signal::Signal;
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::sleep};
 use tonic::{Code, Status};
 
 use crate::{
     database::Database,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, binding, id, is_stopped, refusal, request},
+    guarantees::support::{HeldLock, TwoServers, envoy_check},
+    harness::{Caller, assert_error, assert_stopped, binding, request},
+    poll::eventually,
+    requests::{delete_workspace, naming, ungated, with_reason, with_wait},
     server::{ServerBuilder, policy_text, tokens_text},
 };
 
-async fn check(proxy: Caller) -> i32 {
-    let method = "GET".to_owned();
-    let path = "/w1".to_owned();
-    let http = Some(HttpRequest { method, path, ..Default::default() });
-    let attributes = Some(AttributeContext {
-        request: Some(envoy::Request { http }),
-        context_extensions: [("backend".into(), "api".into())].into(),
-        ..Default::default()
-    });
-    let answer = proxy.authorization.clone().check(CheckRequest { attributes }).await;
-    answer.expect("an answer").into_inner().status.expect("a status").code
+/// A server trusts its cached stops for this long. Every server applies a new stop by then.
+const CACHE_LIFETIME: Duration = Duration::from_secs(1);
+
+/// The statements that wait for a lock of the current session.
+const BLOCKED_STATEMENTS: &str =
+    "FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+
+async fn check_ungated_route(mut proxy: Caller) -> Code {
+    let response = proxy.authorization.check(envoy_check("GET", "/w1")).await.unwrap();
+    Code::from(response.into_inner().status.unwrap().code)
 }
 
-/// Its cached stops are stale when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
+async fn server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     let route = r#"
         [[backends.api.routes]]
         request = "GET /{rest...}"
         allow = true
 "#;
-    let proxy = r#"
+    let proxy_config = r#"
         [proxy]
         on_behalf_of = "nobody"
 "#;
-    let Fixture { database, server: here, .. } = Fixture::spawn().await;
-    let there = ServerBuilder::new(&database.url)
-        .policy(&(policy_text() + route))
-        .config(proxy)
-        .spawn()
-        .await;
-    let backend = there.caller("backend").await;
-    backend.ask(request("w1", "unlisted")).await.expect("allowed");
-    assert_eq!(check(backend.clone()).await, Code::Ok as i32);
+    let Fixture { database, server: other_server, alice, .. } = Fixture::spawn().await;
+    let policy = policy_text() + route;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).config(proxy_config).spawn().await;
+    let backend = server.caller("backend").await;
+    backend.require_not_gated(ungated("w1")).await;
+    assert_eq!(check_ungated_route(backend.clone()).await, Code::Ok);
 
-    there.signal(Signal::SIGSTOP);
-    here.caller("alice").await.stop("", "").await.expect("stopped");
-    drop(here);
-    // The maximum time until a stop takes effect on every server.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    // A server that didn't wait for the stops would respond before they can be read.
-    let slow = database.connect().await;
-    let exclusively = "BEGIN; LOCK TABLE approval_authority.stops IN ACCESS EXCLUSIVE MODE";
-    slow.batch_execute(exclusively).await.expect("locked");
-    let calls: Vec<JoinHandle<Result<RequireApprovalResponse, Status>>> = (0..8)
-        .map(|_| {
-            let backend = backend.clone();
-            tokio::spawn(async move { backend.ask(request("w1", "unlisted")).await })
-        })
-        .collect();
-    let checks: Vec<JoinHandle<i32>> =
-        (0..8).map(|_| tokio::spawn(check(backend.clone()))).collect();
-    // Calls wait only briefly. So PostgreSQL releases the lock as soon as the server waits for it.
-    let free = "DO $$ BEGIN
-        WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))
-        LOOP PERFORM pg_sleep(0.002); END LOOP; END $$; COMMIT";
-    there.signal(Signal::SIGCONT);
-    slow.batch_execute(free).await.expect("free");
-    for answer in join_all(calls).await {
-        is_stopped(answer.expect("no panic"));
+    // The server is frozen during the stop, and its cache goes stale.
+    server.signal(Signal::SIGSTOP);
+    alice.stop("", "").await.unwrap();
+    drop(other_server);
+    sleep(CACHE_LIFETIME).await;
+
+    // Calls queue up for it. The lock ensures that they arrive before it has read the stops again.
+    let lock = HeldLock::on_table(&database, "stops").await;
+    let calls: Vec<_> = (0..8).map(|_| backend.ask_in_background(ungated("w1"))).collect();
+    let checks: Vec<_> =
+        (0..8).map(|_| tokio::spawn(check_ungated_route(backend.clone()))).collect();
+
+    // Calls wait only briefly, so PostgreSQL releases the lock as soon as the server waits for it.
+    let release_when_waited_for = format!(
+        "DO $$ BEGIN
+            WHILE NOT EXISTS (SELECT {BLOCKED_STATEMENTS}) LOOP PERFORM pg_sleep(0.002); END LOOP;
+        END $$; COMMIT"
+    );
+    server.signal(Signal::SIGCONT);
+    lock.session.batch_execute(&release_when_waited_for).await.unwrap();
+
+    for result in try_join_all(calls).await.unwrap() {
+        assert_stopped(result);
     }
-    for code in join_all(checks).await {
-        assert_eq!(code.expect("no panic"), Code::PermissionDenied as i32);
-    }
+    assert_eq!(try_join_all(checks).await.unwrap(), [Code::PermissionDenied; 8]);
 }
 
-/// On a busy machine, a reconnect can take longer than calls wait for it. So this makes several
-/// attempts, but none of them may give up early.
+/// On a busy machine, a reconnect can take longer than the 300 ms that calls wait for it. So this
+/// test makes several attempts, and none of them may allow the call sooner than that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_server_reconnects_before_it_allows_ungated_calls() {
     for _ in 0..20 {
-        let (answer, waited) = call_after_a_freeze_and_lost_sessions().await;
-        if answer.is_err() {
-            return is_stopped(answer);
+        let (result, waited) = call_after_a_freeze_and_lost_sessions().await;
+        if result.is_err() {
+            assert_stopped(result);
+            return;
         }
         assert!(waited >= Duration::from_millis(300), "allowed after {waited:?}");
     }
     panic!("the server never read the stop in time");
 }
 
-/// The answer to an ungated call that a stop covers, and how long it took.
+/// Returns the result of an ungated call that a stop covers, and how long the call took.
 async fn call_after_a_freeze_and_lost_sessions()
 -> (Result<RequireApprovalResponse, Status>, Duration) {
-    let database = Database::new().await;
-    let (here, there) = tokio::join!(
-        ServerBuilder::new(&database.url).spawn(),
-        ServerBuilder::new(&database.url).spawn()
-    );
-    let backend = there.caller("backend").await;
-    backend.ask(request("w1", "unlisted")).await.expect("allowed");
-    there.signal(Signal::SIGSTOP);
-    let owner = database.connect().await;
+    let TwoServers { database, first: server, second: other_server } = TwoServers::new().await;
+    let backend = server.caller("backend").await;
+    backend.require_not_gated(ungated("w1")).await;
+
+    // While the server is frozen, it misses a stop and loses its database sessions.
+    server.signal(Signal::SIGSTOP);
+    other_server.caller("alice").await.stop("", "").await.unwrap();
+    drop(other_server);
     let end_sessions = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
         WHERE datname = current_database() AND usename = 'service'";
-    here.caller("alice").await.stop("", "").await.expect("stopped");
-    drop(here);
-    owner.batch_execute(end_sessions).await.expect("ended");
-    // As long as a server trusts the stops that it has read.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    database.execute(end_sessions).await;
+    sleep(CACHE_LIFETIME).await;
 
     // Whether the server notices a dead session before it uses it is a race. To make the first
     // reads fail every time, PostgreSQL also ends the sessions of the periodic read and the call's.
-    owner.batch_execute("BEGIN; LOCK TABLE approval_authority.stops").await.expect("locked");
-    let readers =
-        "FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
-    let end_reads = format!(
+    let lock = HeldLock::on_table(&database, "stops").await;
+    let end_two_reads_and_release = format!(
         "DO $$ BEGIN
             FOR attempt IN 1..1000 LOOP
-                EXIT WHEN (SELECT count(*) {readers}) >= 2;
+                EXIT WHEN (SELECT count(*) {BLOCKED_STATEMENTS}) >= 2;
                 PERFORM pg_sleep(0.002);
             END LOOP;
-            PERFORM pg_terminate_backend(pid) {readers};
+            PERFORM pg_terminate_backend(pid) {BLOCKED_STATEMENTS};
         END $$; COMMIT"
     );
+
     let start = Instant::now();
-    let call = async { (backend.ask(request("w1", "unlisted")).await, start.elapsed()) };
+    let timed_call = async { (backend.ask(ungated("w1")).await, start.elapsed()) };
     let thaw = async {
-        there.signal(Signal::SIGCONT);
-        owner.batch_execute(&end_reads).await.expect("ended");
+        server.signal(Signal::SIGCONT);
+        lock.session.batch_execute(&end_two_reads_and_release).await.unwrap();
     };
-    tokio::join!(call, thaw).0
+    tokio::join!(timed_call, thaw).0
 }
 
-/// A call that needs the tree, which nobody can read until `free` is called.
+/// A call that waits for a locked table.
 struct BlockedCall {
-    lock: tokio_postgres::Client,
+    lock: HeldLock,
     call: JoinHandle<Result<RequireApprovalResponse, Status>>,
 }
 
 impl BlockedCall {
-    async fn begin(database: &Database, table: &str, caller: &Caller, action: &str) -> Self {
-        let lock = database.connect().await;
-        let exclusively =
-            format!("BEGIN; LOCK TABLE approval_authority.{table} IN ACCESS EXCLUSIVE MODE");
-        lock.batch_execute(&exclusively).await.expect("locked");
-        let caller = caller.clone();
-        let request = request("leaf", action);
-        let call = tokio::spawn(async move { caller.ask(request).await });
+    async fn start(
+        database: &Database,
+        table: &str,
+        caller: &Caller,
+        call: RequireApprovalRequest,
+    ) -> Self {
+        let lock = HeldLock::on_table(database, table).await;
+        let call = caller.ask_in_background(call);
         database.until_a_lock_is_waited_for().await;
         Self { lock, call }
     }
 
-    async fn end(self) -> Result<RequireApprovalResponse, Status> {
-        self.lock.batch_execute("COMMIT").await.expect("free");
-        self.call.await.expect("no panic")
+    async fn finish(self) -> Result<RequireApprovalResponse, Status> {
+        self.lock.release().await;
+        self.call.await.unwrap()
     }
 }
 
+/// Makes Carol a requester for one subtree, so that her calls in `leaf` must read the tree.
+async fn fixture_with_carol() -> (Fixture, Caller) {
+    let policy = policy_text() + &binding("requester", "carol", "workspaces = ['tree']");
+    let fixture = Fixture::with_policy(&policy).await;
+    fixture.admin.put_tree(&[("tree", ""), ("leaf", "tree")]).await;
+
+    let carol = fixture.server.caller("carol").await;
+    carol.require_not_gated(ungated("leaf")).await;
+    (fixture, carol)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
-    let policy = policy_text() + &binding("requester", "carol", "workspaces = [\"tree\"]");
-    let Fixture { database, server, .. } = Fixture::with_policy(&policy).await;
-    let [admin, alice, carol] = ["admin", "alice", "carol"].map(|who| server.caller(who));
-    let admin = admin.await;
-    let alice = alice.await;
-    let carol = carol.await;
-    admin.put_workspace("tree", "").await.expect("put");
-    admin.put_workspace("leaf", "tree").await.expect("put");
-    carol.ask(request("leaf", "unlisted")).await.expect("allowed");
+async fn ungated_call_is_refused_by_a_stop_that_arrives_while_it_runs() {
+    let (Fixture { database, alice, .. }, carol) = fixture_with_carol().await;
+    let call = BlockedCall::start(&database, "workspaces", &carol, ungated("leaf")).await;
 
-    let slow = BlockedCall::begin(&database, "workspaces", &carol, "unlisted").await;
-    let stopped = alice.stop("", "").await.expect("stopped");
-    is_stopped(slow.end().await);
-    alice.resume(&stopped).await.expect("lifted");
+    alice.stop("", "").await.unwrap();
 
-    let no_role = (Code::PermissionDenied, "ROLE_MISSING".to_owned());
-    let slow = BlockedCall::begin(&database, "workspaces", &carol, "unlisted").await;
+    assert_stopped(call.finish().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ungated_call_is_refused_if_its_role_is_removed_while_it_runs() {
+    let (Fixture { database, server, .. }, carol) = fixture_with_carol().await;
+    let call = BlockedCall::start(&database, "workspaces", &carol, ungated("leaf")).await;
+
     server.reload(&policy_text(), &tokens_text()).await;
-    assert_eq!(refusal(&slow.end().await.expect_err("no role")), no_role);
 
-    // The same for a call that joins a pending request.
-    server.reload(&policy, &tokens_text()).await;
-    let held = id(&carol.require("leaf", "delete_workspace").await);
-    let slow = BlockedCall::begin(&database, "open_approvals", &carol, "delete_workspace").await;
+    assert_error(call.finish().await, Code::PermissionDenied, "ROLE_MISSING");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retry_is_refused_if_its_role_is_removed_while_it_joins_the_request() {
+    let (Fixture { database, server, alice, .. }, carol) = fixture_with_carol().await;
+    let call = delete_workspace("leaf");
+    let request_id = carol.require_pending(call.clone()).await.id;
+    let retry = BlockedCall::start(&database, "open_approvals", &carol, call).await;
+
     server.reload(&policy_text(), &tokens_text()).await;
-    assert_eq!(refusal(&slow.end().await.expect_err("no role")), no_role);
-    alice.get(&held).await.expect("it is still there");
+
+    assert_error(retry.finish().await, Code::PermissionDenied, "ROLE_MISSING");
+    alice.get(&request_id).await.expect("the request should still exist");
 }
 
 #[tokio::test]
-async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
+async fn stale_stops_are_read_again_after_an_outage() {
     let Fixture { database, alice, .. } = Fixture::new().await;
-    // Nothing refreshes the stops here, as in a frozen server.
-    let stops = Stops::new(&database.store(), Duration::from_secs(60));
-    let lock = database.connect().await;
-    lock.batch_execute("BEGIN; LOCK TABLE approval_authority.stops").await.expect("locked");
-    stops.active().await.expect_err("it waits in vain");
-    lock.batch_execute("COMMIT").await.expect("free");
-    stops.read().await.expect("the database is back");
-    alice.stop("", "").await.expect("stopped");
-    // The maximum time until a stop takes effect on every server.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(stops.active().await.expect("read").of(&Namespace::default_namespace()).len(), 1);
+    // No background job refreshes this cache, as in a frozen server.
+    let cache = Stops::new(&database.store(), Duration::from_secs(60));
+    let outage = HeldLock::on_table(&database, "stops").await;
+    cache.active().await.unwrap_err();
+    outage.release().await;
+    cache.read().await.unwrap();
+
+    alice.stop("", "").await.unwrap();
+    sleep(CACHE_LIFETIME).await;
+
+    let active = cache.active().await.unwrap();
+    assert_eq!(active.of(&Namespace::default_namespace()).len(), 1);
 }
 
 #[tokio::test]
-async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action() {
+async fn waiting_call_consumes_its_named_approval_after_a_reload_exempts_the_action() {
     let policy = policy_text().add_key("actions.wipe", inline("{}"));
     let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
-    let held = id(&backend.require("w1", "wipe").await);
-    let mut named = request("w1", "wipe");
-    (named.approval_id, named.reason) = (held.clone(), "it waits now".to_owned());
-    named.wait = Some(prost_types::Duration { seconds: 30, nanos: 0 });
-    let (reply, _) = tokio::join!(backend.ask(named), async {
-        while alice.get(&held).await.expect("there").additional_reasons.is_empty() {}
-        let cases = inline("[{ when = 'true', allow = true }]");
-        server.reload(&policy.add_key("actions.wipe.cases", cases), &tokens_text()).await;
-        alice.approve(&held).await
-    });
-    assert!(reply.expect("a response").approval.expect("the named one").consume_time.is_some());
+    let id = backend.require_pending(request("w1", "wipe")).await.id;
+    // The request shows the call's new reason once the call has joined it.
+    let call = with_reason("still needed", with_wait(30, naming(&id, request("w1", "wipe"))));
+    let waiting = backend.ask_in_background(call);
+    eventually("the call has joined", async || {
+        !alice.get(&id).await.unwrap().additional_reasons.is_empty()
+    })
+    .await;
+
+    let allow_all = inline("[{ when = 'true', allow = true }]");
+    server.reload(&policy.add_key("actions.wipe.cases", allow_all), &tokens_text()).await;
+    alice.approve(&id).await;
+
+    let response = waiting.await.unwrap().unwrap();
+    assert!(response.approval.unwrap().consume_time.is_some());
 }

@@ -2,6 +2,8 @@
 
 mod all_tenants;
 mod cancelled_calls;
+mod corp;
+mod database_locks;
 mod database_outages;
 mod invalid_requests;
 mod late_answers;
@@ -9,6 +11,8 @@ mod many_stops;
 mod random_requests;
 mod reach_of_stops;
 mod stop_cache;
-pub mod stops;
+mod stop_permissions;
+mod stop_responses;
+mod stops;
 mod stops_of_ancestors;
 pub mod timeouts;

@@ -2,97 +2,118 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use approval_client::proto::{ApprovalState, Outcome};
+use approval_client::proto::ApprovalState;
 use approval_core::{
     approval::{Decision, gate::GateOutcome},
     error::Error,
 };
 use approval_engine::auth::commit_permissions::CommitPermissions;
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     fixture::Fixture,
-    harness::id,
+    guarantees::support::{COUNT_APPROVALS, HeldLock},
+    requests::delete_workspace,
     service::{Service, call},
 };
 
-/// Makes a call that must fail, and returns its reason and message. It uses plain HTTP, because a
-/// gRPC client would enforce the deadline too, and so race with the response on a busy machine.
-pub async fn fails_by_deadline(
-    server: SocketAddr,
-    subject: &str,
-    (method, message): (&str, Value),
-    deadline: Duration,
-) -> (String, String) {
-    let call = reqwest::Client::new()
-        .post(format!("http://{server}/approvals.v1.ApprovalService/{method}"))
-        .bearer_auth(format!("{subject}-token-for-tests"))
-        .header("content-type", "application/json")
-        .header("connect-timeout-ms", deadline.as_millis().to_string())
-        .body(message.to_string());
-    let body = call.send().await.expect("a response").bytes().await.expect("a body");
-    let error: Value = serde_json::from_slice(&body).expect("JSON");
-    let text = |value: &Value| value.as_str().unwrap_or_else(|| panic!("{error}")).to_owned();
-    let mut details = error["details"].as_array().into_iter().flatten();
-    let info = details.find(|detail| detail["type"] == "google.rpc.ErrorInfo");
-    (text(&info.unwrap_or(&Value::Null)["debug"]["reason"]), text(&error["message"]))
+/// A call to `ApprovalService` over plain HTTP. A gRPC client would enforce its deadline too, and
+/// so race with the server's response on a busy machine.
+pub struct HttpCall {
+    pub subject: &'static str,
+    pub method: &'static str,
+    pub message: Value,
 }
 
-pub fn deletion(workspace: &str) -> (&'static str, Value) {
-    let message = json!({ "workspaceId": workspace, "action": "delete_workspace" });
-    ("RequireApproval", message)
+#[derive(Debug)]
+pub struct HttpError {
+    pub reason: String,
+    pub message: String,
 }
 
-pub fn verdict(namespace: &str, approval: &str) -> (&'static str, Value) {
-    let decision = "DECISION_APPROVE";
-    ("Decide", json!({ "namespace": namespace, "approvalId": approval, "decision": decision }))
+impl HttpCall {
+    /// The backend asks to delete a workspace.
+    pub fn delete_workspace(workspace: &str) -> Self {
+        let message = json!({ "workspaceId": workspace, "action": "delete_workspace" });
+        Self { subject: "backend", method: "RequireApproval", message }
+    }
+
+    /// Alice approves a request.
+    pub fn approve(namespace: &str, id: &str) -> Self {
+        let message =
+            json!({ "namespace": namespace, "approvalId": id, "decision": "DECISION_APPROVE" });
+        Self { subject: "alice", method: "Decide", message }
+    }
+
+    /// Sends the call with a deadline, and returns its error. Panics if it succeeds.
+    pub async fn expect_error(self, server: SocketAddr, deadline: Duration) -> HttpError {
+        let request = reqwest::Client::new()
+            .post(format!("http://{server}/approvals.v1.ApprovalService/{}", self.method))
+            .bearer_auth(format!("{}-token-for-tests", self.subject))
+            .header("content-type", "application/json")
+            .header("connect-timeout-ms", deadline.as_millis().to_string())
+            .body(self.message.to_string());
+        let body = request.send().await.unwrap().bytes().await.unwrap();
+
+        let error: Value = serde_json::from_slice(&body).unwrap();
+        let mut details = error["details"].as_array().into_iter().flatten();
+        let Some(info) = details.find(|detail| detail["type"] == "google.rpc.ErrorInfo") else {
+            panic!("the call should have failed: {error}")
+        };
+        HttpError {
+            reason: info["debug"]["reason"].as_str().unwrap().to_owned(),
+            message: error["message"].as_str().unwrap().to_owned(),
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_that_times_out_in_the_queue_never_takes_effect() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
-    let approved = id(&backend.require("w1", "delete_workspace").await);
-    alice.approve(&approved).await;
-    let pending = id(&backend.require("w2", "delete_workspace").await);
-    let person = database.connect().await;
-    let lock = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
-    person.batch_execute(lock).await.expect("locked");
+    backend.obtain_approval(&alice, delete_workspace("approved")).await;
+    let pending_id = backend.require_pending(delete_workspace("pending")).await.id;
 
+    // Three calls time out behind the log's lock.
+    let lock = HeldLock::on_log(&database, "default").await;
+    let calls = [
+        HttpCall::delete_workspace("approved"),
+        HttpCall::approve("default", &pending_id),
+        HttpCall::delete_workspace("new"),
+    ];
     let deadline = Duration::from_millis(500);
-    let fails = |subject, call| fails_by_deadline(server.address, subject, call, deadline);
-    let errors = tokio::join!(
-        fails("backend", deletion("w1")),
-        fails("backend", deletion("w3")),
-        fails("alice", verdict("default", &pending)),
-    );
-    for (reason, message) in <[_; 3]>::from(errors) {
-        assert_eq!(reason, "STORE_UNAVAILABLE", "{message}");
-        assert!(message.ends_with("this attempt changed nothing"), "{message}");
+    for error in join_all(calls.map(|call| call.expect_error(server.address, deadline))).await {
+        assert_eq!(error.reason, "STORE_UNAVAILABLE", "{error:?}");
+        assert!(error.message.ends_with("this attempt changed nothing"), "{error:?}");
     }
 
-    // These calls queue up behind the three, so the executor has dealt with those afterwards.
-    person.batch_execute("ROLLBACK").await.expect("free");
-    backend.require("w4", "delete_workspace").await;
-    assert_eq!(alice.deny(&pending).await.state(), ApprovalState::Denied);
-    assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
-    let created = "SELECT count(*) FROM approval_authority.approvals WHERE workspace_id = 'w3'";
-    assert_eq!(database.count(created).await, 0);
+    // This call queues behind the three, so the executor has dealt with them when it returns.
+    lock.release().await;
+    backend.require_pending(delete_workspace("later")).await;
+
+    // The approval is unused, the request is undecided, and no new request exists.
+    backend.require_approved(delete_workspace("approved")).await;
+    assert_eq!(alice.deny(&pending_id).await.state(), ApprovalState::Denied);
+    assert_eq!(database.count(&format!("{COUNT_APPROVALS} WHERE workspace_id = 'new'")).await, 0);
 }
 
 /// A waiting call has two steps: it creates the request, and later consumes the approval.
 #[tokio::test]
-async fn call_that_times_out_between_its_steps_reports_its_request() {
+async fn call_that_times_out_between_its_steps_reports_its_request_and_consumes_nothing() {
     let service = Service::new().await;
     let permissions = CommitPermissions::unchecked();
-    let connected = CancellationToken::new();
-    let step = async || {
-        service.executor.submit_call(call(), permissions.clone(), &connected).await?.or_fail()
+    let never_cancelled = CancellationToken::new();
+    let next_step = async || {
+        service.executor.submit_call(call(), permissions.clone(), &never_cancelled).await?.or_fail()
     };
-    let Ok(GateOutcome::Pending { approval: held, .. }) = step().await else { panic!("not held") };
-    service.decide(held.id(), Decision::Approve).await.expect("approved");
-    assert_eq!(permissions.call().time_out(), Err(Error::TimedOutAfterRequest));
-    assert_eq!(step().await, Err(Error::TimedOutAfterRequest));
-    let another = service.require(call()).await;
-    assert!(matches!(another, Ok(GateOutcome::Approved { replayed: false, .. })), "{another:?}");
+    let Ok(GateOutcome::Pending { approval, .. }) = next_step().await else { panic!("not held") };
+    service.decide(approval.id(), Decision::Approve).await.unwrap();
+
+    let timeout = permissions.call().time_out();
+
+    assert_eq!(timeout, Err(Error::TimedOutAfterRequest));
+    assert_eq!(next_step().await, Err(Error::TimedOutAfterRequest));
+    let retry = service.require(call()).await;
+    assert!(matches!(retry, Ok(GateOutcome::Approved { replayed: false, .. })), "{retry:?}");
 }

@@ -1,4 +1,4 @@
-//! Bookmarks move the cursors of quiet streams, and are never ahead of an event.
+//! Bookmarks advance the cursors of quiet streams, and are never ahead of an event.
 
 use std::time::Duration;
 
@@ -6,114 +6,132 @@ use approval_client::proto::{
     EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     watch_approvals_response::Message,
 };
-use futures_util::future::join_all;
-use tokio::sync::watch;
-use tonic::Streaming;
+use futures_util::future::try_join_all;
+use tokio::{sync::watch, time::sleep};
 
+use super::Stream;
 use crate::{
     fixture::Fixture,
     harness::Caller,
+    requests::write_secret,
     rng::seeded_rng,
     server::ServerBuilder,
-    stream_check::{self, EventCoverage, check_log, check_stream},
+    stream_check::{self, Entry, EventCoverage, check_log, check_stream},
     watch::{after, event, events, from, next, revision},
 };
 
-/// Number of streams. Each is for the events of one workspace.
+/// Each stream is for the events of one workspace.
 const STREAMS: usize = 60;
 
-/// Time between the starts of two streams, so that their bookmarks are due one after the other.
+/// The time between the starts of two streams, so that their bookmarks are due one after the other.
 const START_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Writes events that no stream is for, until it is stopped.
-async fn write_other_events(backend: Caller, stopped: watch::Receiver<bool>) {
-    for number in 0.. {
-        if *stopped.borrow() {
-            return;
-        }
-        backend.require(&format!("other-{number}"), "secret_write").await;
-        tokio::time::sleep(Duration::from_millis(5)).await;
+/// Each stream gets one event while the bookmarks are due. Some events come before their stream's
+/// bookmark, and some after it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn bookmarks_advance_filtered_streams_and_never_overtake_an_event() {
+    let Fixture { database, viewer, .. } = Fixture::new().await;
+    let other_server = ServerBuilder::new(&database.url).start().await;
+    let backend = other_server.caller("backend").await;
+    let should_stop = watch::Sender::new(false);
+    let writer = tokio::spawn(write_unwatched_events(backend.clone(), should_stop.subscribe()));
+
+    let mut workspaces: Vec<_> = (0..STREAMS).map(|number| format!("w{number}")).collect();
+    let has_bookmark = watch::Sender::new(false);
+    let mut readers = Vec::new();
+    for workspace in &workspaces {
+        let workspace_ids = vec![workspace.clone()];
+        let request = WatchApprovalsRequest { workspace_ids, ..from(WatchStart::Unspecified) };
+        let stream = viewer.watch(request).await.unwrap();
+        readers.push(tokio::spawn(read_up_to_first_event(stream, has_bookmark.clone())));
+        sleep(START_INTERVAL).await;
     }
+
+    // Once the first bookmark is due, each workspace gets its event, in random order.
+    has_bookmark.subscribe().wait_for(|has_bookmark| *has_bookmark).await.unwrap();
+    let workspaces_in_order = workspaces.clone();
+    seeded_rng().shuffle(&mut workspaces);
+    for workspace in &workspaces {
+        backend.require_pending(write_secret(workspace)).await;
+        sleep(START_INTERVAL).await;
+    }
+    let histories = try_join_all(readers).await.unwrap();
+    should_stop.send_replace(true);
+    writer.await.unwrap();
+
+    let log = stream_check::log(&database.url).await;
+    for (workspace, history) in workspaces_in_order.iter().zip(&histories) {
+        assert_bookmarks_and_then_the_event(history, workspace, &log);
+    }
+    let has_second_bookmark = histories.iter().any(|history| history.len() > 2);
+    assert!(has_second_bookmark, "no stream got a bookmark between its start and its event");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stream_without_events_resumes_from_its_bookmark_on_another_server() {
+    let Fixture { database, viewer, .. } = Fixture::new().await;
+    let other_server = ServerBuilder::new(&database.url).start().await;
+    let backend = other_server.caller("backend").await;
+    backend.require_pending(write_secret("w1")).await;
+
+    // Nothing is ever revoked here, so the stream has only bookmarks.
+    let event_types = vec![EventType::Revoked.into()];
+    let request = WatchApprovalsRequest { event_types, ..from(WatchStart::Oldest) };
+    let mut stream = viewer.watch(request).await.unwrap();
+    let history = [next(&mut stream).await, next(&mut stream).await];
+
+    assert_eq!(check_stream(&history, EventCoverage::Some), []);
+    assert!(history.iter().all(is_bookmark), "{history:?}");
+    assert_eq!(history.each_ref().map(revision), [0, 1]);
+
+    backend.require_pending(write_secret("w2")).await;
+    let resumed = events(&other_server.caller("viewer").await, after(&history[1].cursor), 1).await;
+    assert_eq!(resumed[0].revision, 2);
 }
 
 fn is_bookmark(response: &WatchApprovalsResponse) -> bool {
     matches!(response.message, Some(Message::Bookmark(_)))
 }
 
-/// Reads up to the only event of the workspace. Sets `quiet` at the first bookmark after the start.
-async fn up_to_the_event(
-    mut stream: Streaming<WatchApprovalsResponse>,
-    quiet: watch::Sender<bool>,
+/// Keeps the log growing with events that match no stream's filter.
+async fn write_unwatched_events(backend: Caller, should_stop: watch::Receiver<bool>) {
+    for number in 0.. {
+        if *should_stop.borrow() {
+            return;
+        }
+        backend.require_pending(write_secret(&format!("other-{number}"))).await;
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Sets `has_bookmark` at the first message after the stream's initial bookmark.
+async fn read_up_to_first_event(
+    mut stream: Stream,
+    has_bookmark: watch::Sender<bool>,
 ) -> Vec<WatchApprovalsResponse> {
     let mut history = vec![next(&mut stream).await];
     while history.last().is_some_and(is_bookmark) {
         history.push(next(&mut stream).await);
-        quiet.send_if_modified(|quiet| !std::mem::replace(quiet, true));
+        has_bookmark.send_replace(true);
     }
     history
 }
 
-/// The events come while bookmarks are due, some before the bookmark of their stream and some after
-/// it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
-async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark() {
-    let Fixture { database, viewer, .. } = Fixture::new().await;
-    let two = ServerBuilder::new(&database.url).start().await;
-    let (quiet, mut quiets) = watch::channel(false);
-    let (stop, stopped) = watch::channel(false);
-    let writing = tokio::spawn(write_other_events(two.caller("backend").await, stopped));
-    let mut watchers = Vec::new();
-    for number in 0..STREAMS {
-        let mut request = from(WatchStart::Unspecified);
-        request.workspace_ids = vec![format!("w{number}")];
-        let stream = viewer.watch(request).await.expect("a stream");
-        watchers.push(tokio::spawn(up_to_the_event(stream, quiet.clone())));
-        tokio::time::sleep(START_INTERVAL).await;
-    }
-    let nothing = WatchApprovalsRequest {
-        event_types: vec![EventType::Revoked.into()],
-        ..from(WatchStart::Oldest)
-    };
-    let mut matches_nothing = viewer.watch(nothing.clone()).await.expect("a stream");
-    let mut moved = vec![next(&mut matches_nothing).await];
+fn assert_bookmarks_and_then_the_event(
+    history: &[WatchApprovalsResponse],
+    workspace: &str,
+    log: &[Entry],
+) {
+    let expected: Vec<_> = log.iter().filter(|it| it.workspace == workspace).cloned().collect();
+    assert_eq!(check_stream(history, EventCoverage::Some), []);
+    assert_eq!(check_log(history, &expected), []);
 
-    quiets.wait_for(|quiet| *quiet).await.expect("a bookmark");
-    let backend = two.caller("backend").await;
-    let mut left: Vec<usize> = (0..STREAMS).collect();
-    let mut rng = seeded_rng();
-    while !left.is_empty() {
-        let number = left.swap_remove(rng.usize(0..left.len()));
-        backend.require(&format!("w{number}"), "secret_write").await;
-        tokio::time::sleep(START_INTERVAL).await;
+    let [first, later_bookmarks @ .., last] = history else { panic!("{history:?}") };
+    assert!(is_bookmark(first), "{first:?}");
+    assert!(event(last).is_some(), "{last:?}");
+    for bookmark in later_bookmarks {
+        assert!(revision(bookmark) > revision(first), "{bookmark:?} has not advanced");
     }
-    let histories: Vec<_> =
-        join_all(watchers).await.into_iter().map(|watcher| watcher.expect("watched")).collect();
-    moved.push(next(&mut matches_nothing).await);
-    stop.send_replace(true);
-    writing.await.unwrap();
-    backend.require("the last", "secret_write").await;
-
-    let log = stream_check::log(&database.url).await;
-    let mut with_bookmarks = 0;
-    for (number, history) in histories.iter().enumerate() {
-        assert_eq!(check_stream(history, EventCoverage::Some), []);
-        let workspace = format!("w{number}");
-        let asked: Vec<_> = log.iter().filter(|e| e.workspace == workspace).cloned().collect();
-        assert_eq!(check_log(history, &asked), []);
-        let [first, .., last] = history.as_slice() else { panic!("{history:?}") };
-        assert!(is_bookmark(first) && event(last).is_some());
-        let between = &history[1..history.len() - 1];
-        with_bookmarks += usize::from(!between.is_empty());
-        assert!(between.iter().all(|bookmark| revision(bookmark) > revision(first)), "it moves");
-    }
-    println!("{with_bookmarks} of {STREAMS} quiet streams had a bookmark before their event");
-    assert!(with_bookmarks > 0);
-
-    // The stream without events has moved, too, and resumes from there on the other server.
-    assert_eq!(check_stream(&moved, EventCoverage::Some), []);
-    assert!(moved.iter().all(is_bookmark) && revision(&moved[0]) == 0);
-    assert!(revision(&moved[1]) > 0, "{moved:?}");
-    let following = events(&two.caller("viewer").await, after(&moved[1].cursor), 1).await;
-    assert_eq!(following[0].revision, revision(&moved[1]) + 1);
 }

@@ -8,56 +8,58 @@ use tonic::Code;
 use super::read_to_the_end;
 use crate::{
     fixture::Fixture,
-    harness::{Caller, id, refusal},
-    requests::large_request,
+    harness::{Caller, assert_error},
+    requests::{in_namespace, large_request, write_secret},
     stream_check::{EventCoverage, check_stream, entries},
     watch::{from, next},
 };
 
 const CONNECTIONS: usize = 10;
-const STREAMS: usize = 100;
+const STREAMS_PER_CONNECTION: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
+async fn draining_ends_every_stream_after_its_last_event_although_one_is_stalled() {
     let settings = [("SERVER__DRAIN_GRACE", "5m"), ("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
-    let Fixture { server: mut process, backend, .. } =
+    let Fixture { mut server, backend, .. } =
         Fixture::spawn_with(|server| server.settings(&settings)).await;
 
     // One subscriber never reads, although the server has more for it than its windows hold.
-    let acme = |number: usize| {
-        let mut ask = large_request(&format!("w{number}"), "secret_write", 60_000);
-        ask.namespace = "acme".to_owned();
-        backend.ask(ask)
-    };
-    try_join_all((0..50).map(acme)).await.expect("held");
-    let never_reads = Caller::with_min_windows(process.address, "viewer").await;
-    let unread = WatchApprovalsRequest { namespace: "acme".to_owned(), ..from(WatchStart::Oldest) };
-    let unread = never_reads.watch(unread).await.expect("a stream");
+    let large_requests = (0..50).map(|number| {
+        let call = large_request(&format!("w{number}"), "secret_write", 60_000);
+        backend.require_pending(in_namespace("acme", call))
+    });
+    join_all(large_requests).await;
+    let stalled_client = Caller::with_min_windows(server.address, "viewer").await;
+    let acme = WatchApprovalsRequest { namespace: "acme".to_owned(), ..from(WatchStart::Oldest) };
+    let stalled_stream = stalled_client.watch(acme).await.unwrap();
 
+    // A thousand others read until their streams end.
     let mut readers = Vec::new();
     for _ in 0..CONNECTIONS {
-        let viewer = process.caller("viewer").await;
-        for _ in 0..STREAMS {
-            let mut stream = viewer.watch(from(WatchStart::Unspecified)).await.expect("a stream");
-            let first = next(&mut stream).await;
+        let viewer = server.caller("viewer").await;
+        for _ in 0..STREAMS_PER_CONNECTION {
+            let mut stream = viewer.watch(from(WatchStart::Unspecified)).await.unwrap();
+            let mut history = vec![next(&mut stream).await];
             readers.push(tokio::spawn(async move {
-                let (mut history, ended) = read_to_the_end(&mut stream).await;
-                history.insert(0, first);
-                (history, ended)
+                let error = read_to_the_end(&mut stream, &mut history).await;
+                (history, error)
             }));
         }
     }
-    let last = id(&backend.require("last", "secret_write").await);
-    process.signal(Signal::SIGTERM);
-    for reader in join_all(readers).await {
-        let (history, ended) = reader.expect("read");
-        assert_eq!(refusal(&ended), (Code::Unavailable, "DRAINING".to_owned()), "{ended:?}");
+
+    let last_id = backend.require_pending(write_secret("last")).await.id;
+    server.signal(Signal::SIGTERM);
+
+    for (history, error) in try_join_all(readers).await.unwrap() {
+        assert_error(Err::<(), _>(error), Code::Unavailable, "DRAINING");
         assert_eq!(check_stream(&history, EventCoverage::All), []);
-        let seen: Vec<String> = entries(&history).into_iter().map(|entry| entry.approval).collect();
-        assert_eq!(seen, std::slice::from_ref(&last), "its last event");
+        let received: Vec<_> = entries(&history).into_iter().map(|entry| entry.approval).collect();
+        assert_eq!(received, [last_id.as_str()]);
     }
-    assert!(process.child.try_wait().expect("known").is_none(), "it waits for the last stream");
-    drop((unread, never_reads));
-    assert_eq!(process.child.wait().await.expect("exited").code(), Some(0));
+
+    // The server exits only when the stalled subscriber disconnects.
+    assert_eq!(server.child.try_wait().unwrap(), None);
+    drop((stalled_stream, stalled_client));
+    assert_eq!(server.child.wait().await.unwrap().code(), Some(0));
 }

@@ -1,88 +1,73 @@
-//! The feed polls all namespaces in use with one statement.
+//! The feed polls all watched namespaces with one statement.
 
 use std::time::Duration;
 
-use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest, WatchStart};
+use approval_client::proto::{WatchApprovalsRequest, WatchStart};
 use futures_util::future::join_all;
 
-use super::read_up_to;
+use super::{COUNT_LISTENERS, read_up_to};
 use crate::{
     database::Database,
-    harness::{id, request},
+    guarantees::support::COUNT_TRANSACTIONS,
+    requests::{in_namespace, write_secret},
     server::ServerBuilder,
     stream_check::{EventCoverage, check_stream, entries},
     watch::{from, next},
 };
 
-const NAMESPACES: usize = 10_000;
-const ACTIVE_NAMESPACES: usize = 100;
+const CREATE_10_000_LOGS: &str = "INSERT INTO approval_authority.logs (namespace, epoch)
+        SELECT 'org-' || n, gen_random_uuid() FROM generate_series(1, 10000) AS n;
+    INSERT INTO approval_authority.log_locks (namespace)
+        SELECT l.namespace FROM approval_authority.logs AS l";
 
 /// The server polls two or three times during this time.
 const OBSERVATION_TIME: Duration = Duration::from_millis(2_500);
 
-/// Less than one for each namespace in use, and more than background jobs, polls and the test need
-/// during that time.
+/// Fewer than one for each watched namespace, and more than background jobs, polls and the test
+/// need during [`OBSERVATION_TIME`].
 const MAX_TRANSACTIONS: i64 = 30;
-
-const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
-    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE 'SELECT /* ping()%')";
-
-/// Transactions so far. Sessions report theirs with a delay.
-const COUNT_TRANSACTIONS: &str =
-    "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn a_hundred_namespaces_are_polled_with_one_statement() {
+async fn hundred_watched_namespaces_share_one_poll_and_one_listener() {
     let database = Database::new().await;
-    let fill = format!(
-        "INSERT INTO approval_authority.logs (namespace, epoch)
-            SELECT 'org-' || n, gen_random_uuid() FROM generate_series(1, {NAMESPACES}) AS n;
-        INSERT INTO approval_authority.log_locks (namespace)
-            SELECT l.namespace FROM approval_authority.logs AS l"
-    );
-    database.execute(&fill).await;
-    let process = ServerBuilder::new(&database.url).spawn().await;
-    let viewer = process.caller("viewer").await;
-    let namespace =
-        |number: usize| format!("org-{}", number * (NAMESPACES / ACTIVE_NAMESPACES) + 1);
-    let opened = (0..ACTIVE_NAMESPACES).map(|number| {
-        let watch =
-            WatchApprovalsRequest { namespace: namespace(number), ..from(WatchStart::Unspecified) };
-        let viewer = viewer.clone();
-        async move {
-            let mut stream = viewer.watch(watch).await.expect("a stream");
-            (vec![next(&mut stream).await], stream)
-        }
-    });
-    let watchers = join_all(opened).await;
+    database.execute(CREATE_10_000_LOGS).await;
+    let server = ServerBuilder::new(&database.url).spawn().await;
+    let viewer = server.caller("viewer").await;
+    let namespaces: Vec<_> = (0..100).map(|number| format!("org-{}", number * 100 + 1)).collect();
 
-    assert_eq!(database.count(COUNT_LISTENERS).await, 1, "one session listens");
-    // Sessions report earlier transactions late, so the quietest period counts.
-    let mut quietest = i64::MAX;
+    let subscribers = namespaces.iter().cloned().map(async |namespace: String| {
+        let request = WatchApprovalsRequest { namespace, ..from(WatchStart::Unspecified) };
+        let mut stream = viewer.watch(request).await.unwrap();
+        (vec![next(&mut stream).await], stream)
+    });
+    let subscribers = join_all(subscribers).await;
+
+    assert_eq!(database.count(COUNT_LISTENERS).await, 1);
+    let transactions = transactions_in_quietest_period(&database).await;
+    assert!(transactions < MAX_TRANSACTIONS, "{transactions} transactions");
+    assert_eq!(database.count(COUNT_LISTENERS).await, 1);
+
+    // Each subscriber still gets the event of its own namespace.
+    let backend = server.caller("backend").await;
+    for (namespace, (mut history, mut stream)) in namespaces.iter().zip(subscribers) {
+        let request = backend.require_pending(in_namespace(namespace, write_secret("w1"))).await;
+        read_up_to(&mut stream, 1, &mut history).await.unwrap();
+        assert_eq!(check_stream(&history, EventCoverage::All), []);
+        assert_eq!(entries(&history)[0].approval, request.id);
+    }
+}
+
+/// Sessions report earlier transactions late, so this observes up to eight periods.
+async fn transactions_in_quietest_period(database: &Database) -> i64 {
+    let mut fewest = i64::MAX;
     for _ in 0..8 {
         let before = database.count(COUNT_TRANSACTIONS).await;
         tokio::time::sleep(OBSERVATION_TIME).await;
-        quietest = quietest.min(database.count(COUNT_TRANSACTIONS).await - before);
-        if quietest < MAX_TRANSACTIONS {
+        fewest = fewest.min(database.count(COUNT_TRANSACTIONS).await - before);
+        if fewest < MAX_TRANSACTIONS {
             break;
         }
     }
-    println!(
-        "{ACTIVE_NAMESPACES} namespaces in use of {NAMESPACES}: {quietest} transactions in {OBSERVATION_TIME:?}"
-    );
-    assert!(quietest < MAX_TRANSACTIONS);
-    assert_eq!(database.count(COUNT_LISTENERS).await, 1, "one session listens");
-
-    let backend = process.caller("backend").await;
-    for (number, (mut history, mut stream)) in watchers.into_iter().enumerate() {
-        let ask = RequireApprovalRequest {
-            namespace: namespace(number),
-            ..request("w1", "secret_write")
-        };
-        let held = backend.ask(ask).await.expect("held");
-        read_up_to(&mut stream, 1, &mut history).await.expect("it goes on");
-        assert_eq!(check_stream(&history, EventCoverage::All), []);
-        assert_eq!(entries(&history)[0].approval, id(&held), "its own");
-    }
+    fewest
 }

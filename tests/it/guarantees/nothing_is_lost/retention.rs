@@ -1,230 +1,247 @@
-//! Old data is deleted, and subscribers learn about every gap.
+//! Old data is deleted, and subscribers learn about every gap. The tests keep data for 90 days.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{Outcome, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart};
+use approval_client::proto::{WatchApprovalsRequest, WatchStart};
 use approval_core::{
     approval::{Decision, gate::GateOutcome},
     error::Error,
 };
-use approval_store::{Store, log::Position};
+use approval_store::log::{Position, events::LoggedEvent};
 use jiff::SignedDuration;
 use tonic::Code;
 
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{Caller, id, refusal},
+    guarantees::support::{COUNT_APPROVALS, COUNT_EVENTS},
+    harness::{Caller, assert_error},
+    requests::delete_workspace,
     server::{RETENTION, ServerBuilder},
     service::{Service, call},
+    watch::{after, from, next},
 };
 
-const FLOOR: &str = "SELECT floor_revision FROM approval_authority.logs";
-const EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
-const APPROVALS: &str = "SELECT count(*) FROM approval_authority.approvals";
+const FLOOR_REVISION: &str = "SELECT floor_revision FROM approval_authority.logs";
+const HEAD_REVISION: &str = "SELECT max(revision) FROM approval_authority.events";
 
-fn namespace() -> Namespace {
-    Namespace::default_namespace()
-}
+const BEGINNING: Position = Position { revision: 0, tag: 0 };
 
 /// Prunes all expired events, and returns their number.
-async fn cut(store: &Store) -> u64 {
-    let mut all = 0;
+async fn prune(service: &Service) -> u64 {
+    let mut total = 0;
     loop {
-        match store.prune_log(&namespace(), RETENTION).await.expect("cut") {
-            0 => return all,
-            some => all += some,
+        match service.store.prune_log(&Namespace::default_namespace(), RETENTION).await.unwrap() {
+            0 => return total,
+            count => total += count,
         }
     }
 }
 
-/// An approval that is requested, approved and consumed: three events.
-async fn through(service: &Service) {
+/// Requests, approves and consumes an approval, which writes three events.
+async fn run_operation(service: &Service) {
     let id = service.pending().await;
-    service.decide(id, Decision::Approve).await.expect("approved");
-    let gate = service.require(call()).await.expect("an answer");
-    assert!(matches!(gate, GateOutcome::Approved { .. }));
+    service.decide(id, Decision::Approve).await.unwrap();
+    let outcome = service.require(call()).await.unwrap();
+    assert!(matches!(outcome, GateOutcome::Approved { .. }), "{outcome:?}");
+}
+
+/// The positions of the events that follow a position.
+async fn positions_after(service: &Service, position: Position) -> Result<Vec<Position>, Error> {
+    let events = service.store.events_after(&Namespace::default_namespace(), position, 100).await?;
+    Ok(events.iter().map(LoggedEvent::position).collect())
 }
 
 #[tokio::test]
 async fn log_is_pruned_up_to_the_oldest_open_approval() {
     let service = Service::new().await;
-    through(&service).await;
-    service.database.move_clock("89 days 23 hours").await;
-    assert_eq!(cut(&service.store).await, 0, "nothing is old");
-    service.database.move_clock("91 days").await;
-    let open = service.pending().await;
-    service.database.move_clock("200 days").await;
-    assert_eq!(cut(&service.store).await, 3);
-    assert_eq!((service.database.count(FLOOR).await, service.database.count(EVENTS).await), (3, 1));
-    assert_eq!(service.database.count(APPROVALS).await, 1, "the open one");
+    let database = &service.database;
+    run_operation(&service).await;
+    database.move_clock("89 days 23 hours").await;
+    assert_eq!(prune(&service).await, 0, "nothing is old enough");
 
-    // It expired long ago, but its event is written now, so it is recent.
-    let late = service.decide(open, Decision::Approve).await;
-    assert!(late.is_err());
-    let newest = "SELECT max(revision) FROM approval_authority.events";
-    assert_eq!(service.database.count(newest).await, 5, "the numbers go on");
-    assert_eq!(cut(&service.store).await, 1, "its beginning is old, its end is not");
-    assert_eq!(service.database.count(APPROVALS).await, 1, "its last event is there");
-    service.database.move_clock("300 days").await;
-    assert_eq!(cut(&service.store).await, 1);
-    assert_eq!(service.database.count(APPROVALS).await, 0);
+    database.move_clock("91 days").await;
     service.pending().await;
-    assert_eq!(service.database.count(newest).await, 6, "an empty log goes on too");
+    database.move_clock("200 days").await;
+
+    // The request is old enough too, but nothing has recorded its expiry.
+    assert_eq!(prune(&service).await, 3);
+    assert_eq!(database.count(FLOOR_REVISION).await, 3);
+    assert_eq!(database.count(COUNT_EVENTS).await, 1);
+    assert_eq!(database.count(COUNT_APPROVALS).await, 1);
 }
 
 #[tokio::test]
-async fn a_denial_is_kept_during_its_cooldown() {
+async fn approval_is_kept_until_its_last_event_is_pruned() {
     let service = Service::new().await;
-    let mut asked = call();
-    asked.terms.deny_cooldown = SignedDuration::from_hours(24 * 200);
-    let Ok(GateOutcome::Pending { approval: held, .. }) = service.require(asked.clone()).await
-    else {
-        panic!("held")
-    };
-    service.decide(held.id(), Decision::Deny).await.expect("denied");
+    let database = &service.database;
+    let id = service.pending().await;
+
+    // A late verdict records the expiry, so the approval has an old event and a recent one.
+    database.move_clock("100 days").await;
+    service.decide(id, Decision::Approve).await.unwrap_err();
+    assert_eq!(prune(&service).await, 1);
+    assert_eq!(database.count(COUNT_APPROVALS).await, 1);
+
+    database.move_clock("200 days").await;
+    assert_eq!(prune(&service).await, 1);
+    assert_eq!(database.count(COUNT_APPROVALS).await, 0);
+}
+
+#[tokio::test]
+async fn revisions_continue_after_pruning() {
+    let service = Service::new().await;
+    let database = &service.database;
+    run_operation(&service).await;
+    database.move_clock("91 days").await;
+    let id = service.pending().await;
+
+    assert_eq!(prune(&service).await, 3);
+    service.decide(id, Decision::Deny).await.unwrap();
+    assert_eq!(database.count(HEAD_REVISION).await, 5);
+
+    // They even continue when no event is left.
+    database.move_clock("200 days").await;
+    assert_eq!(prune(&service).await, 2);
+    service.pending().await;
+    assert_eq!(database.count(HEAD_REVISION).await, 6);
+}
+
+#[tokio::test]
+async fn denial_is_kept_during_its_cooldown() {
+    let service = Service::new().await;
+    let mut call = call();
+    call.terms.deny_cooldown = SignedDuration::from_hours(24 * 200);
+    let id = service.hold(call.clone()).await;
+    service.decide(id, Decision::Deny).await.unwrap();
+
     service.database.move_clock("199 days").await;
-    assert_eq!(cut(&service.store).await, 0);
-    let again = service.require(asked).await.expect("an answer");
-    assert!(matches!(again, GateOutcome::Denied { .. }), "{again:?}");
+    assert_eq!(prune(&service).await, 0);
+    let outcome = service.require(call).await.unwrap();
+    assert!(matches!(outcome, GateOutcome::Denied { .. }), "{outcome:?}");
+
     service.database.move_clock("201 days").await;
-    assert_eq!(cut(&service.store).await, 2);
-    assert_eq!(service.database.count(APPROVALS).await, 0);
-    let denials = "SELECT count(*) FROM approval_authority.denials WHERE namespace <> '*'";
-    assert_eq!(service.database.count(denials).await, 0);
+    assert_eq!(prune(&service).await, 2);
+    assert_eq!(service.database.count(COUNT_APPROVALS).await, 0);
+    let count_denials = "SELECT count(*) FROM approval_authority.denials WHERE namespace <> '*'";
+    assert_eq!(service.database.count(count_denials).await, 0);
 }
 
 #[tokio::test]
 async fn pruning_blocks_no_calls_and_never_runs_concurrently() {
     let service = Service::new().await;
-    through(&service).await;
+    run_operation(&service).await;
     service.database.move_clock("91 days").await;
-    let mut other = service.database.connect().await;
-    let cutting = other.transaction().await.expect("begun");
-    for statement in [
-        "SELECT floor_revision FROM approval_authority.logs FOR NO KEY UPDATE",
-        "DELETE FROM approval_authority.events WHERE revision <= 3",
-        "DELETE FROM approval_authority.approvals",
-        "UPDATE approval_authority.logs SET floor_revision = 3",
-    ] {
-        cutting.batch_execute(statement).await.expect("as the service does");
-    }
-    assert_eq!(cut(&service.store).await, 0, "another is at it");
-    through(&service).await;
-    cutting.commit().await.expect("committed");
-    assert_eq!(
-        service.database.count("SELECT max(revision) FROM approval_authority.events").await,
-        6
-    );
+
+    // This transaction stands for another server that is in the middle of pruning.
+    let other_server = service.database.connect().await;
+    let begin_pruning = "BEGIN;
+        SELECT floor_revision FROM approval_authority.logs FOR NO KEY UPDATE;
+        DELETE FROM approval_authority.events WHERE revision <= 3;
+        DELETE FROM approval_authority.approvals;
+        UPDATE approval_authority.logs SET floor_revision = 3";
+    other_server.batch_execute(begin_pruning).await.unwrap();
+
+    assert_eq!(prune(&service).await, 0);
+    run_operation(&service).await;
+
+    other_server.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(service.database.count(HEAD_REVISION).await, 6);
 }
 
-/// A reader either continues without a gap or gets an error, wherever the log is cut.
 #[tokio::test]
-async fn reading_pruned_events_is_an_error() {
+async fn reader_either_continues_without_a_gap_or_gets_an_error() {
     let service = Service::new().await;
     for _ in 0..4 {
-        through(&service).await;
+        run_operation(&service).await;
     }
-    let start = Position { revision: 0, tag: 0 };
-    let read = service.store.events_after(&namespace(), start, 100).await.expect("whole");
+    let mut old_positions = positions_after(&service, BEGINNING).await.unwrap();
+    let last_old_position = old_positions.pop().unwrap();
     service.database.move_clock("91 days").await;
-    through(&service).await;
-    assert_eq!(cut(&service.store).await, 12);
-    let place = |revision: usize| match revision {
-        0 => start,
-        _ => Position { revision: read[revision - 1].revision, tag: read[revision - 1].tag },
-    };
-    for before in 0..12 {
-        let gone = service.store.events_after(&namespace(), place(before), 100).await;
-        assert_eq!(gone.map(|events| events.len()), Err(Error::CursorExpired), "after {before}");
+    run_operation(&service).await;
+
+    // Only a reader that has seen all twelve pruned events can continue.
+    assert_eq!(prune(&service).await, 12);
+    for position in old_positions.into_iter().chain([BEGINNING]) {
+        assert_eq!(positions_after(&service, position).await, Err(Error::CursorExpired));
     }
-    let rest = service.store.events_after(&namespace(), place(12), 100).await.expect("it follows");
-    assert_eq!(rest.iter().map(|logged| logged.revision).collect::<Vec<_>>(), [13, 14, 15]);
+    let remaining = positions_after(&service, last_old_position).await.unwrap();
+    assert_eq!(remaining.iter().map(|it| it.revision).collect::<Vec<_>>(), [13, 14, 15]);
 
+    // The same holds when no event is left.
     service.database.move_clock("200 days").await;
-    assert_eq!(cut(&service.store).await, 3);
-    let nothing = service.store.events_after(&namespace(), start, 100).await;
-    assert_eq!(nothing.map(|events| events.len()), Err(Error::CursorExpired), "an empty log too");
-    let last = Position { revision: rest[2].revision, tag: rest[2].tag };
-    assert!(service.store.events_after(&namespace(), last, 100).await.expect("the end").is_empty());
+    assert_eq!(prune(&service).await, 3);
+    assert_eq!(positions_after(&service, BEGINNING).await, Err(Error::CursorExpired));
+    assert_eq!(positions_after(&service, remaining[2]).await, Ok(vec![]));
 }
 
-async fn bookmark(
-    caller: &Caller,
-    after: &str,
-    start: WatchStart,
-) -> Result<WatchApprovalsResponse, tonic::Status> {
-    let request = WatchApprovalsRequest {
-        after_cursor: after.to_owned(),
-        start: start.into(),
-        ..Default::default()
-    };
-    let mut stream = caller.watch(request).await?;
-    Ok(stream.message().await?.expect("a message"))
+async fn first_cursor(caller: &Caller, request: WatchApprovalsRequest) -> String {
+    next(&mut caller.watch(request).await.unwrap()).await.cursor
 }
 
-/// Through the wire, with the server's own retention job.
 #[tokio::test]
 #[ignore = "slow"]
 async fn server_prunes_old_events_and_their_cursors_expire() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
-    let begin = bookmark(&alice, "", WatchStart::Oldest).await.expect("a place").cursor;
-    let asked = id(&backend.require("w1", "delete_workspace").await);
-    alice.approve(&asked).await;
-    assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
-    let end = bookmark(&alice, "", WatchStart::Unspecified).await.expect("a place").cursor;
-    database.move_clock("91 days").await;
+    let cursor_before = first_cursor(&alice, from(WatchStart::Oldest)).await;
+    let id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
+    backend.require_approved(delete_workspace("w1")).await;
+    let cursor_after = first_cursor(&alice, from(WatchStart::Unspecified)).await;
+
     // A new server runs retention at once, instead of within a minute.
+    database.move_clock("91 days").await;
     let _new_server = ServerBuilder::new(&database.url).start().await;
-    database.until_none(APPROVALS).await;
-    let expired = bookmark(&alice, &begin, WatchStart::Unspecified).await.expect_err("gone");
-    assert_eq!(refusal(&expired), (Code::OutOfRange, "CURSOR_EXPIRED".to_owned()));
-    let floor = bookmark(&alice, "", WatchStart::Oldest).await.expect("what is left").cursor;
-    assert_eq!(floor, end, "the log begins where it ended");
-    bookmark(&alice, &end, WatchStart::Unspecified).await.expect("nothing was missed");
-    let missing = alice.get(&asked).await.expect_err("deleted");
-    assert_eq!(missing.code(), Code::NotFound);
+    database.until_none(COUNT_APPROVALS).await;
+
+    assert_error(alice.get(&id).await, Code::NotFound, "APPROVAL_NOT_FOUND");
+    assert_error(alice.watch(after(&cursor_before)).await, Code::OutOfRange, "CURSOR_EXPIRED");
+
+    // The log now begins where it ended, so a subscriber that had seen everything can resume.
+    assert_eq!(first_cursor(&alice, from(WatchStart::Oldest)).await, cursor_after);
+    assert_eq!(first_cursor(&alice, after(&cursor_after)).await, cursor_after);
 }
+
+/// The namespace `large` gets 50,001 expired events, and `small` gets one.
+const CREATE_LARGE_AND_SMALL_LOG: &str = "INSERT INTO approval_authority.logs (namespace, epoch)
+        SELECT unnest('{large,small}'::text[]), gen_random_uuid();
+
+    INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
+        requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
+        create_time, state, version, expire_time)
+    SELECT l.namespace, gen_random_uuid(), 'w1', 'delete_workspace', '{}', sha256(''), 'tokens:backend', '', '', 1, 1, 1,
+        '', t.time, 'EXPIRED', CASE l.namespace WHEN 'large' THEN 50001 ELSE 1 END, t.time
+    FROM approval_authority.logs AS l CROSS JOIN (SELECT clock_timestamp() - interval '121 days') AS t (time);
+
+    INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
+        verdicts, expire_time, event_time, batch_id)
+    SELECT a.namespace, n, 'REVIEWED', 'w1', a.id, n, 'PENDING', '[]', a.create_time, a.create_time, gen_random_uuid()
+    FROM approval_authority.approvals AS a
+    CROSS JOIN LATERAL generate_series(1, CASE a.namespace WHEN 'large' THEN 50001 ELSE 1 END) AS n";
 
 /// Regression: one log with a large backlog delayed retention for all others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_log_does_not_keep_others_from_being_pruned() {
     let database = Database::new().await;
-    let fill = "INSERT INTO approval_authority.logs (namespace, epoch)
-            SELECT unnest('{large,small}'::text[]), gen_random_uuid();
-        INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
-            requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
-            create_time, state, version, expire_time)
-        SELECT l.namespace, gen_random_uuid(), 'w1', 'delete_workspace', '{}', sha256(''), 'tokens:backend', '', '', 1, 1, 1,
-            '', t.time, 'EXPIRED', CASE l.namespace WHEN 'large' THEN 50001 ELSE 1 END, t.time
-        FROM approval_authority.logs AS l CROSS JOIN (SELECT clock_timestamp() - interval '121 days') AS t (time);
-        INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
-            verdicts, expire_time, event_time, batch_id)
-        SELECT a.namespace, n, 'REVIEWED', 'w1', a.id, n, 'PENDING', '[]', a.create_time, a.create_time, gen_random_uuid()
-        FROM approval_authority.approvals AS a
-        CROSS JOIN LATERAL generate_series(1, CASE a.namespace WHEN 'large' THEN 50001 ELSE 1 END) AS n";
-    database.execute(fill).await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let mut cut = Vec::new();
-    while cut.len() < 3 {
-        let lines = process.logs("deleted old events").await;
-        let line = lines.last().expect("what was waited for").clone();
-        let whose = line.split_once("namespace").expect("whose log").1.to_owned();
-        cut.push(whose);
-    }
-    for (line, [namespace, events]) in
-        cut.iter().zip([["large", "50000"], ["small", "1"], ["large", "1"]])
-    {
-        assert!(line.contains(namespace) && line.contains(events), "{cut:#?}");
+    database.execute(CREATE_LARGE_AND_SMALL_LOG).await;
+
+    let mut server = ServerBuilder::new(&database.url).spawn().await;
+
+    for (namespace, event_count) in [("large", "50000"), ("small", "1"), ("large", "1")] {
+        let line = server.logs("deleted old events").await.pop().unwrap();
+        let (_, fields) = line.split_once("namespace").unwrap();
+        assert!(fields.contains(namespace), "{line}");
+        assert!(fields.contains(event_count), "{line}");
     }
 }
 
 #[tokio::test]
 async fn log_is_pruned_once_it_is_an_hour_overdue() {
     let service = Service::new().await;
-    through(&service).await;
-    for (clock, logs) in [("24 hours 30 minutes", 0), ("25 hours 1 minute", 1)] {
-        service.database.move_clock(clock).await;
-        let due = service.store.logs_to_prune(SignedDuration::from_hours(24)).await.unwrap();
-        assert_eq!(due.len(), logs, "{clock}");
-    }
+    let retention = SignedDuration::from_hours(24);
+    run_operation(&service).await;
+
+    service.database.move_clock("24 hours 30 minutes").await;
+    assert_eq!(service.store.logs_to_prune(retention).await.unwrap().len(), 0);
+
+    service.database.move_clock("25 hours 1 minute").await;
+    assert_eq!(service.store.logs_to_prune(retention).await.unwrap().len(), 1);
 }

@@ -1,81 +1,82 @@
 //! Cached events do not outlive a move or an erasure, even on a server that was not notified.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{
-    EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
-};
-use tonic::Streaming;
+use approval_client::proto::{EventType, WatchApprovalsRequest, WatchStart};
+use prost::Message;
 
-use super::read_up_to;
+use super::{Stream, read_up_to};
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::id,
+    harness::Caller,
     relay::Relay,
-    requests::large_request,
+    requests::{large_request, write_secret},
     server::{Process, ServerBuilder},
     watch::{events, from},
 };
 
 /// A server that gets no notifications, and a stream that keeps its cache filled.
-struct Replica {
+struct UnnotifiedServer {
     server: Process,
-    _stream: Streaming<WatchApprovalsResponse>,
-    _proxy: Relay,
+    _stream: Stream,
+    _relay: Relay,
 }
 
-impl Replica {
-    async fn caching(database: &Database, revision: i64) -> Self {
-        let proxy = Relay::to_database(&database.url).await;
-        let settings = [("DATABASE__NOTIFY_URL", proxy.url.as_str())];
+impl UnnotifiedServer {
+    async fn with_events_cached_up_to(database: &Database, revision: i64) -> Self {
+        let relay = Relay::to_database(&database.url).await;
+        let settings = [("DATABASE__NOTIFY_URL", relay.url.as_str())];
         let server = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
-        let mut stream =
-            server.caller("viewer").await.watch(from(WatchStart::Oldest)).await.unwrap();
+
+        let viewer = server.caller("viewer").await;
+        let mut stream = viewer.watch(from(WatchStart::Oldest)).await.unwrap();
         read_up_to(&mut stream, revision, &mut Vec::new()).await.unwrap();
-        proxy.swallow();
-        Self { server, _stream: stream, _proxy: proxy }
+
+        relay.swallow();
+        Self { server, _stream: stream, _relay: relay }
     }
 }
 
 #[tokio::test]
 async fn cached_events_move_with_their_workspace() {
     let Fixture { database, backend, admin, .. } = Fixture::new().await;
-    for (id, parent) in
-        [("tree", ""), ("other", ""), ("team", "tree"), ("leaves", "team"), ("joins", "other")]
-    {
-        admin.put_workspace(id, parent).await.unwrap();
+    admin.put_tree(&[("tree", ""), ("other", "")]).await;
+    admin.put_tree(&[("team", "tree"), ("leaving", "team"), ("joining", "other")]).await;
+    for workspace in ["leaving", "joining", "tree"] {
+        backend.require_pending(write_secret(workspace)).await;
     }
-    for workspace in ["leaves", "joins", "tree"] {
-        backend.require(workspace, "secret_write").await;
-    }
-    let replica = Replica::caching(&database, 6).await;
-    admin.put_workspace("team", "other").await.unwrap();
-    admin.put_workspace("joins", "tree").await.unwrap();
+    let unnotified = UnnotifiedServer::with_events_cached_up_to(&database, 6).await;
 
-    let lead = replica.server.caller("tree-approver").await;
+    admin.put_workspace("team", "other").await.unwrap();
+    admin.put_workspace("joining", "tree").await.unwrap();
+
+    let lead = unnotified.server.caller("tree-approver").await;
     let event_types = vec![EventType::Requested.into()];
-    let seen =
-        events(&lead, WatchApprovalsRequest { event_types, ..from(WatchStart::Oldest) }, 2).await;
-    let workspaces: Vec<_> = seen.iter().map(|event| event.workspace_id.as_str()).collect();
-    assert_eq!(workspaces, ["joins", "tree"]);
+    let requests = WatchApprovalsRequest { event_types, ..from(WatchStart::Oldest) };
+    let received = events(&lead, requests, 2).await;
+    let workspaces: Vec<_> = received.iter().map(|event| event.workspace_id.as_str()).collect();
+    assert_eq!(workspaces, ["joining", "tree"]);
 }
 
 #[tokio::test]
 async fn erased_context_is_not_served_from_the_cache() {
-    let Fixture { database, server: writer, backend, .. } = Fixture::new().await;
-    let approval = id(&backend.ask(large_request("w1", "secret_write", 10)).await.unwrap());
-    writer.caller("alice").await.approve(&approval).await;
-    backend.ask(large_request("w1", "secret_write", 10)).await.unwrap();
-    let replica = Replica::caching(&database, 3).await;
-    let viewer = replica.server.caller("viewer").await;
-    let history = async || {
-        let events = events(&viewer, from(WatchStart::Oldest), 3).await;
-        let bytes: Vec<u8> = events.iter().flat_map(prost::Message::encode_to_vec).collect();
-        String::from_utf8_lossy(&bytes).into_owned()
-    };
-    assert!(history().await.contains("payload"));
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let call = large_request("w1", "secret_write", 10);
+    let id = backend.obtain_approval(&alice, call.clone()).await;
+    backend.require_approved(call).await;
+    let unnotified = UnnotifiedServer::with_events_cached_up_to(&database, 3).await;
+    let viewer = unnotified.server.caller("viewer").await;
+    assert!(events_contain_the_context(&viewer).await);
 
     let namespace = Namespace::default_namespace();
-    database.owners_store().erase(&namespace, approval.parse().unwrap()).await.unwrap().unwrap();
-    assert!(!history().await.contains("payload"));
+    database.owners_store().erase(&namespace, id.parse().unwrap()).await.unwrap().unwrap();
+
+    assert!(!events_contain_the_context(&viewer).await);
+}
+
+/// Searches every byte of the first three events for the field that [`large_request`] sets.
+async fn events_contain_the_context(viewer: &Caller) -> bool {
+    let events = events(viewer, from(WatchStart::Oldest), 3).await;
+    let bytes: Vec<u8> = events.iter().flat_map(Message::encode_to_vec).collect();
+    String::from_utf8_lossy(&bytes).contains("payload")
 }

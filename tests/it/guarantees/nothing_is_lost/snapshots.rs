@@ -1,42 +1,206 @@
-//! A snapshot and the events after it give the current state. A snapshot is a list of approvals, or
-//! the pending approvals at the start of a stream. Others write meanwhile.
+//! A snapshot and the events after it give the current state, although others write meanwhile. A
+//! snapshot is a list of approvals, or the pending approvals at the start of a stream.
 
 use std::collections::BTreeMap;
 
 use approval_client::proto::{
-    Approval, ApprovalState, EventType, ListApprovalsRequest, WatchApprovalsResponse, WatchStart,
-    watch_approvals_response::Message,
+    Approval, ApprovalState, Decision, EventType, ListApprovalsRequest, WatchApprovalsResponse,
+    WatchStart, watch_approvals_response::Message,
 };
 use fastrand::Rng;
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use tokio::sync::watch;
 
-use super::read_up_to;
+use super::{Stream, read_up_to};
 use crate::{
     database::Database,
+    guarantees::support::TwoServers,
     harness::{Caller, id},
     rng::seeded_rng,
-    server::ServerBuilder,
     stream_check::{Entry, EventCoverage, check_stream, entries},
-    watch::{after, from, next},
+    watch::{after, from, next, revision},
 };
 
 const WRITERS: usize = 16;
 
-/// Changes by each writer. All approvals fit on one page.
-const CHANGES: usize = 70;
+/// Few enough that all approvals fit on one page.
+const CHANGES_PER_WRITER: usize = 70;
 
-const SNAPSHOTS: usize = 15;
+const SNAPSHOTS_PER_METHOD: usize = 5;
 
-/// The version and the state of each approval.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Method {
+    /// One page of a list.
+    OnePage,
+    /// Several pages of a list. Later pages may already show events after the cursor.
+    ManyPages,
+    /// `WATCH_START_PENDING`, which omits all approvals that are not pending.
+    PendingOnly,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn snapshot_and_the_events_after_it_give_the_current_state() {
+    let TwoServers { database, first, second } = TwoServers::new().await;
+    let servers = [&first, &second];
+    let mut rng = seeded_rng();
+
+    // Writers change approvals on both servers.
+    let change_count = watch::Sender::new(0);
+    let mut writers = Vec::new();
+    for server in servers.iter().cycle().take(WRITERS) {
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
+        writers.push(tokio::spawn(write(backend, alice, rng.fork(), change_count.clone())));
+    }
+
+    // Meanwhile, readers take snapshots at random moments, and follow the log from there.
+    let final_revision = watch::Sender::new(None);
+    let mut readers = Vec::new();
+    for method in
+        [Method::OnePage, Method::ManyPages, Method::PendingOnly].repeat(SNAPSHOTS_PER_METHOD)
+    {
+        let server = rng.usize(0..2);
+        let lister = servers[server].caller("alice").await;
+        let watcher = servers[1 - server].caller("viewer").await;
+        let moment = rng.usize(0..WRITERS * CHANGES_PER_WRITER);
+        let mut change_count = change_count.subscribe();
+        let final_revision = final_revision.subscribe();
+        readers.push(tokio::spawn(async move {
+            change_count.wait_for(|count| *count >= moment).await.unwrap();
+            record(method, &lister, &watcher, final_revision).await
+        }));
+    }
+
+    try_join_all(writers).await.unwrap();
+    let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
+    final_revision.send_replace(Some(head));
+
+    let final_state = Snapshot::read(&database).await;
+    for recording in try_join_all(readers).await.unwrap() {
+        assert_leads_to(recording, &final_state);
+    }
+}
+
+/// Changes approvals in a few workspaces that other writers change, too.
+async fn write(backend: Caller, alice: Caller, mut rng: Rng, change_count: watch::Sender<usize>) {
+    for _ in 0..CHANGES_PER_WRITER {
+        // The outcome can be anything, and the command fails if another writer was faster.
+        let workspace = format!("w{}", rng.usize(0..30));
+        let id = id(&backend.require(&workspace, "secret_write").await);
+        match rng.u8(..16) {
+            0..4 => drop(alice.decide(&id, Decision::Approve).await),
+            4..8 => drop(backend.withdraw(&id).await),
+            8 => drop(alice.decide(&id, Decision::Deny).await),
+            _ => {}
+        }
+        change_count.send_modify(|count| *count += 1);
+    }
+}
+
+/// A snapshot, and the stream's messages.
+struct Recording {
+    method: Method,
+    snapshot: Snapshot,
+    messages: Vec<WatchApprovalsResponse>,
+}
+
+/// Takes a snapshot, and reads the events after it up to the final revision.
+async fn record(
+    method: Method,
+    lister: &Caller,
+    watcher: &Caller,
+    mut final_revision: watch::Receiver<Option<i64>>,
+) -> Recording {
+    let mut messages = Vec::new();
+    let (approvals, mut stream) = if method == Method::PendingOnly {
+        let mut stream = watcher.watch(from(WatchStart::Pending)).await.unwrap();
+        (read_pending_approvals(&mut stream, &mut messages).await, stream)
+    } else {
+        let (approvals, cursor) = list(lister, method).await;
+        let mut stream = watcher.watch(after(&cursor)).await.unwrap();
+        messages.push(next(&mut stream).await);
+        (approvals, stream)
+    };
+
+    let head = final_revision.wait_for(Option::is_some).await.unwrap().unwrap();
+    if revision(messages.last().unwrap()) < head {
+        read_up_to(&mut stream, head, &mut messages).await.unwrap();
+    }
+    Recording { method, snapshot: Snapshot::of(&approvals), messages }
+}
+
+/// Reads a stream up to the bookmark that ends its pending approvals.
+async fn read_pending_approvals(
+    stream: &mut Stream,
+    messages: &mut Vec<WatchApprovalsResponse>,
+) -> Vec<Approval> {
+    let mut approvals = Vec::new();
+    loop {
+        let response = next(stream).await;
+        messages.push(response.clone());
+        match response.message.unwrap() {
+            Message::PendingApproval(approval) => approvals.push(approval),
+            Message::Bookmark(bookmark) if bookmark.pending_complete => return approvals,
+            other => panic!("before the last pending approval: {other:?}"),
+        }
+    }
+}
+
+/// Returns all approvals, and the first page's cursor.
+async fn list(caller: &Caller, method: Method) -> (Vec<Approval>, String) {
+    let page_size = if method == Method::OnePage { 500 } else { 7 };
+    let mut request = ListApprovalsRequest { page_size, ..Default::default() };
+    let first_page = caller.list(request.clone()).await.unwrap();
+
+    let mut approvals = first_page.approvals;
+    request.page_token = first_page.next_page_token;
+    while !request.page_token.is_empty() {
+        assert_eq!(method, Method::ManyPages, "one page should have been enough");
+        let page = caller.list(request.clone()).await.unwrap();
+        approvals.extend(page.approvals);
+        request.page_token = page.next_page_token;
+    }
+    (approvals, first_page.watch_cursor)
+}
+
+fn assert_leads_to(recording: Recording, final_state: &Snapshot) {
+    let Recording { method, mut snapshot, messages } = recording;
+    assert_eq!(check_stream(&messages, EventCoverage::All), [], "{method:?}");
+
+    let mut events = entries(&messages);
+    if method == Method::ManyPages {
+        events.retain(|event| event.version > snapshot.version(&event.approval));
+    }
+    for event in &events {
+        assert!(snapshot.can_apply(event, method), "{method:?}: {event:?}");
+        snapshot.apply(event);
+    }
+
+    if method == Method::PendingOnly {
+        assert_eq!(snapshot.pending(), final_state.pending());
+    } else {
+        assert_eq!(&snapshot, final_state, "{method:?}");
+    }
+}
+
+/// The version and the state of each approval, by id.
+#[derive(Debug, Default, PartialEq, Eq)]
 struct Snapshot(BTreeMap<String, (i32, ApprovalState)>);
 
 impl Snapshot {
     fn of(approvals: &[Approval]) -> Self {
-        let approvals = approvals
-            .iter()
-            .map(|approval| (approval.id.clone(), (approval.version, approval.state())));
+        Self(approvals.iter().map(|it| (it.id.clone(), (it.version, it.state()))).collect())
+    }
+
+    async fn read(database: &Database) -> Self {
+        let query = "SELECT id::text, version, state FROM approval_authority.approvals";
+        let rows = database.connect().await.query(query, &[]).await.unwrap();
+
+        let approvals = rows.iter().map(|row| {
+            let state = format!("APPROVAL_STATE_{}", row.get::<_, &str>(2));
+            (row.get(0), (row.get(1), ApprovalState::from_str_name(&state).unwrap()))
+        });
         Self(approvals.collect())
     }
 
@@ -44,228 +208,85 @@ impl Snapshot {
         let pending = self.0.iter().filter(|(_, (_, state))| *state == ApprovalState::Pending);
         Self(pending.map(|(id, status)| (id.clone(), *status)).collect())
     }
-}
 
-/// Applies events to a snapshot. Also returns the events that are inconsistent with it. `whole`:
-/// the snapshot has every approval, and not only the pending ones.
-fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, Vec<Entry>) {
-    let mut mismatched = Vec::new();
-    for event in events {
-        let before = snapshot.0.get(&event.approval).map_or(0, |(version, _)| *version);
-        let of_one_that_was_approved = before == 0
-            && !whole
-            && matches!(
-                event.kind,
-                EventType::Consumed
-                    | EventType::Revoked
-                    | EventType::Cancelled
-                    | EventType::Withdrawn
-                    | EventType::ResultReported
-            );
-        if event.version != before + 1 && !of_one_that_was_approved {
-            mismatched.push(event.clone());
-        }
+    /// Zero for an approval that the snapshot lacks.
+    fn version(&self, id: &str) -> i32 {
+        self.0.get(id).map_or(0, |(version, _)| *version)
+    }
+
+    /// Whether the event is the next one of its approval, so that none was missed or repeated.
+    fn can_apply(&self, event: &Entry, method: Method) -> bool {
+        let version = self.version(&event.approval);
+
+        // A snapshot of the pending approvals lacks those that were already approved.
+        let may_have_been_omitted = method == Method::PendingOnly
+            && version == 0
+            && matches!(event.kind, EventType::Consumed | EventType::Withdrawn);
+        event.version == version + 1 || may_have_been_omitted
+    }
+
+    fn apply(&mut self, event: &Entry) {
         let state = match event.kind {
             EventType::Requested => ApprovalState::Pending,
             EventType::Approved => ApprovalState::Approved,
             EventType::Denied => ApprovalState::Denied,
             EventType::Consumed => ApprovalState::Consumed,
             EventType::Withdrawn => ApprovalState::Withdrawn,
-            other => panic!("nobody does {other:?} here"),
+            other => panic!("no writer causes {other:?}"),
         };
-        snapshot.0.insert(event.approval.clone(), (event.version, state));
+        self.0.insert(event.approval.clone(), (event.version, state));
     }
-    (snapshot, mismatched)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SnapshotMethod {
-    /// One page of a list.
-    Page,
-    /// Several pages of a list. Later pages may already show events after the cursor.
-    Pages,
-    /// WATCH_START_PENDING.
-    Pending,
-}
+/// These tests check that [`Snapshot`] would notice a fault.
+mod tests {
+    use super::*;
 
-/// A snapshot, and the messages after it.
-struct SnapshotWithMessages {
-    way: SnapshotMethod,
-    snapshot: Snapshot,
-    messages: Vec<WatchApprovalsResponse>,
-}
+    fn event(version: i32, kind: EventType) -> Entry {
+        let workspace = "w1".to_owned();
+        Entry { revision: i64::from(version), kind, workspace, approval: "a1".to_owned(), version }
+    }
 
-/// Takes a snapshot from one server, and the events after it from another.
-async fn take(
-    way: SnapshotMethod,
-    one: Caller,
-    other: Caller,
-    mut end: watch::Receiver<Option<i64>>,
-) -> SnapshotWithMessages {
-    let mut approvals = Vec::new();
-    let mut messages = Vec::new();
-    let mut stream = if way == SnapshotMethod::Pending {
-        let mut stream = other.watch(from(WatchStart::Pending)).await.expect("a stream");
-        loop {
-            let response = next(&mut stream).await;
-            messages.push(response.clone());
-            match response.message.expect("a message") {
-                Message::PendingApproval(approval) => approvals.push(approval),
-                Message::Bookmark(mark) => {
-                    assert!(mark.pending_complete);
-                    break stream;
-                }
-                other => panic!("before the bookmark: {other:?}"),
-            }
+    fn life_of_an_approval() -> [Entry; 3] {
+        [
+            event(1, EventType::Requested),
+            event(2, EventType::Approved),
+            event(3, EventType::Consumed),
+        ]
+    }
+
+    #[test]
+    fn consecutive_events_lead_to_the_final_state() {
+        let mut snapshot = Snapshot::default();
+
+        for event in life_of_an_approval() {
+            assert!(snapshot.can_apply(&event, Method::OnePage));
+            snapshot.apply(&event);
         }
-    } else {
-        let page_size = if way == SnapshotMethod::Page { 500 } else { 7 };
-        let mut request = ListApprovalsRequest { page_size, ..Default::default() };
-        let first = one.list(request.clone()).await.expect("a page");
-        let cursor = first.watch_cursor;
-        let mut token = first.next_page_token;
-        approvals.extend(first.approvals);
-        while !token.is_empty() {
-            assert_eq!(way, SnapshotMethod::Pages, "all of them on one page");
-            request.page_token = token;
-            let page = one.list(request.clone()).await.expect("a page");
-            approvals.extend(page.approvals);
-            token = page.next_page_token;
-        }
-        let mut stream = other.watch(after(&cursor)).await.expect("a stream");
-        messages.push(next(&mut stream).await);
-        stream
-    };
-    let head = end.wait_for(Option::is_some).await.expect("an end").expect("is some");
-    let at = messages.last().expect("a bookmark");
-    if crate::watch::revision(at) < head {
-        read_up_to(&mut stream, head, &mut messages).await.expect("it goes on");
-    }
-    SnapshotWithMessages { way, snapshot: Snapshot::of(&approvals), messages }
-}
 
-/// Changes approvals in a few workspaces that other writers change, too.
-async fn write(backend: Caller, alice: Caller, mut rng: Rng, done: watch::Sender<usize>) {
-    for _ in 0..CHANGES {
-        let workspace = format!("w{}", rng.usize(0..30));
-        // A pending approval, or one that another writer approved.
-        let asked = id(&backend.require(&workspace, "secret_write").await);
-        match rng.usize(0..4) {
-            // A late decision is refused.
-            0 => drop(alice.decide(&asked, approval_client::proto::Decision::Approve).await),
-            1 if rng.u8(..4) == 0 => {
-                let deny = approval_client::proto::Decision::Deny;
-                drop(alice.decide(&asked, deny).await);
-            }
-            2 => {
-                drop(backend.withdraw(&asked).await);
-            }
-            _ => {}
-        }
-        done.send_modify(|done| *done += 1);
+        assert_eq!(snapshot.0["a1"], (3, ApprovalState::Consumed));
     }
-}
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
-async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
-    let database = Database::new().await;
-    let (one, two) = tokio::join!(
-        ServerBuilder::new(&database.url).spawn(),
-        ServerBuilder::new(&database.url).spawn()
-    );
-    let servers = [&one, &two];
-    let (done, doing) = watch::channel(0);
-    let mut writers = Vec::new();
-    let mut rng = seeded_rng();
-    for writer in 0..WRITERS {
-        let server = servers[writer % 2];
-        let backend = server.caller("backend").await;
-        let alice = server.caller("alice").await;
-        let rng = rng.fork();
-        writers.push(tokio::spawn(write(backend, alice, rng, done.clone())));
-    }
-    let (end, ending) = watch::channel(None);
-    let mut snapshots = Vec::new();
-    for number in 0..SNAPSHOTS {
-        let way =
-            [SnapshotMethod::Page, SnapshotMethod::Pages, SnapshotMethod::Pending][number % 3];
-        let first = rng.usize(0..2);
-        let one = servers[first].caller("alice").await;
-        let other = servers[1 - first].caller("viewer").await;
-        let moment = rng.usize(0..WRITERS * CHANGES);
-        let mut doing = doing.clone();
-        let ending = ending.clone();
-        snapshots.push(tokio::spawn(async move {
-            doing.wait_for(|done| *done >= moment).await.expect("writers");
-            take(way, one, other, ending).await
-        }));
-    }
-    for writer in join_all(writers).await {
-        writer.unwrap();
-    }
-    let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
-    end.send_replace(Some(head));
-    let state = state(&database).await;
-    for taken in join_all(snapshots).await {
-        let SnapshotWithMessages { way, snapshot, messages } = taken.expect("taken");
-        assert_eq!(check_stream(&messages, EventCoverage::All), []);
-        let mut events = entries(&messages);
-        println!("{way:?}: {} approvals, {} events after them", snapshot.0.len(), events.len());
-        if way == SnapshotMethod::Pages {
-            // Later pages already showed these events.
-            events.retain(|event| {
-                snapshot.0.get(&event.approval).is_none_or(|(version, _)| event.version > *version)
-            });
-        }
-        let (reached, mismatched) = follow(snapshot, &events, way != SnapshotMethod::Pending);
-        assert_eq!(mismatched, [], "{way:?}");
-        if way == SnapshotMethod::Pending {
-            assert_eq!(reached.pending(), state.pending());
-        } else {
-            assert_eq!(reached, state, "{way:?}");
+    #[test]
+    fn repeated_and_missing_events_are_rejected() {
+        let [requested, approved, consumed] = life_of_an_approval();
+        let empty = Snapshot::default();
+        let mut pending = Snapshot::default();
+        pending.apply(&requested);
+
+        for method in [Method::OnePage, Method::PendingOnly] {
+            assert!(!pending.can_apply(&requested, method), "the request is repeated");
+            assert!(!pending.can_apply(&consumed, method), "the verdict is missing");
+            assert!(!empty.can_apply(&approved, method), "the request is missing");
         }
     }
-}
 
-async fn state(database: &Database) -> Snapshot {
-    let read = "SELECT id::text, version, state FROM approval_authority.approvals";
-    let rows = database.connect().await.query(read, &[]).await.expect("approvals");
-    let approvals = rows.iter().map(|row| {
-        let state = format!("APPROVAL_STATE_{}", row.get::<_, &str>(2));
-        let state = ApprovalState::from_str_name(&state).expect("a state");
-        (row.get(0), (row.get(1), state))
-    });
-    Snapshot(approvals.collect())
-}
+    #[test]
+    fn only_a_snapshot_of_pending_approvals_may_lack_one_that_is_then_consumed() {
+        let [_, _, consumed] = life_of_an_approval();
+        let empty = Snapshot::default();
 
-#[test]
-fn snapshot_rejects_repeated_and_missing_events() {
-    let event = |version, kind| Entry {
-        revision: i64::from(version),
-        kind,
-        workspace: "w1".to_owned(),
-        approval: "a1".to_owned(),
-        version,
-    };
-    let [asked, approved, used] = [
-        event(1, EventType::Requested),
-        event(2, EventType::Approved),
-        event(3, EventType::Consumed),
-    ];
-    let empty = Snapshot::default();
-    let (all, mismatched) =
-        follow(empty.clone(), &[asked.clone(), approved.clone(), used.clone()], true);
-    assert_eq!((all.0["a1"], mismatched), ((3, ApprovalState::Consumed), vec![]));
-    let (pending, _) = follow(empty.clone(), std::slice::from_ref(&asked), true);
-    for whole in [true, false] {
-        let (_, twice) = follow(pending.clone(), std::slice::from_ref(&asked), whole);
-        assert_eq!(twice, std::slice::from_ref(&asked));
-        let (_, lost) = follow(pending.clone(), std::slice::from_ref(&used), whole);
-        assert_eq!(lost, std::slice::from_ref(&used));
-        let (_, unknown) = follow(empty.clone(), std::slice::from_ref(&approved), whole);
-        assert_eq!(unknown, std::slice::from_ref(&approved));
+        assert!(empty.can_apply(&consumed, Method::PendingOnly));
+        assert!(!empty.can_apply(&consumed, Method::OnePage));
     }
-    assert_eq!(follow(empty.clone(), std::slice::from_ref(&used), false).1, []);
-    assert_eq!(follow(empty, std::slice::from_ref(&used), true).1, [used]);
 }

@@ -1,172 +1,155 @@
-//! Subscribers that never read, beside one that does.
+//! Stalled subscribers, which keep their streams open but don't read them.
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsResponse, WatchStart};
 use futures_util::future::join_all;
-use prost_types::value::Kind;
-use tonic::Streaming;
+use prost_types::{ListValue, Struct, Value, value::Kind};
+use tonic::Code;
 
-use super::{assert_resumable, read_up_to};
+use super::{Stream, read_up_to};
 use crate::{
     fixture::Fixture,
-    harness::{Caller, refusal, request},
+    harness::Caller,
     poll::Wait,
-    requests::large_request,
+    requests::{large_request, write_secret},
     rng::seeded_rng,
     server::Process,
     stream_check::{self, EventCoverage, check_log, check_stream},
-    watch::{after, from},
+    watch::{after, from, next},
 };
 
-/// Half of them start at the oldest event, behind the tail, and half at the newest.
-const STALLED_SUBSCRIBERS: usize = 200;
+const STALLED_SUBSCRIBERS: i64 = 200;
+
+/// The log's last revision when the subscribers connect, and at the end.
+const FIRST_HEAD: i64 = 480;
+const FINAL_HEAD: i64 = 2_080;
 
 const WRITERS: usize = 16;
-
-/// Events before the subscribers come, and after.
-const EVENTS_BEFORE: usize = 480;
-const EVENTS_AFTER: usize = 1_600;
-
-/// The size of each context.
 const CONTEXT_BYTES: usize = 4_000;
 
-/// The memory for each client that does not read: a message, HTTP/2's window and the connection.
-const PER_CLIENT_KIB: i64 = 512;
+/// The memory for each stalled subscriber: a message, HTTP/2's window and the connection.
+const SUBSCRIBER_KIB: i64 = 512;
 
 /// The memory for all other work, such as the tail of the log and other calls.
 const OTHER_KIB: i64 = 64 * 1024;
 
-async fn write(backend: &Caller, events: std::ops::Range<usize>) {
-    let numbers: Vec<usize> = events.collect();
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn stalled_subscribers_take_little_memory_and_nobody_loses_an_event() {
+    let Fixture { database, server, backend, alice, .. } = Fixture::spawn().await;
+    write_events(&backend, 0..FIRST_HEAD).await;
+    let kib_before = server.resident_kib();
+
+    // Half of the stalled subscribers start at the oldest event, and half at the newest.
+    let stalled = (0..STALLED_SUBSCRIBERS).map(async |number: i64| {
+        let start = if number % 2 == 0 { WatchStart::Oldest } else { WatchStart::Unspecified };
+        let viewer = Caller::with_min_windows(server.address, "viewer").await;
+        viewer.watch(from(start)).await.unwrap()
+    });
+    let mut stalled = join_all(stalled).await;
+
+    // One more subscriber reads while the log grows.
+    let active = alice.watch(from(WatchStart::Oldest)).await.unwrap();
+    let active = tokio::spawn(read_and_resume(server.caller("viewer").await, active));
+    write_events(&backend, FIRST_HEAD..FINAL_HEAD).await;
+    let history = active.await.unwrap();
+
+    let added_kib = server.peak_kib() - kib_before;
+    assert!(added_kib < STALLED_SUBSCRIBERS * SUBSCRIBER_KIB + OTHER_KIB, "{added_kib} KiB");
+
+    let log = stream_check::log(&database.url).await;
+    assert_eq!(check_stream(&history, EventCoverage::All), []);
+    assert_eq!(check_log(&history, &log), []);
+
+    // Some of the stalled subscribers finally read, and get every event since their start.
+    seeded_rng().shuffle(&mut stalled);
+    for stream in stalled.drain(..8) {
+        let history = read_and_resume(server.caller("viewer").await, stream).await;
+
+        let first = stream_check::entries(&history)[0].revision;
+        assert!([1, FIRST_HEAD + 1].contains(&first), "it starts at {first}");
+        let expected: Vec<_> = log.iter().filter(|it| it.revision >= first).cloned().collect();
+        assert_eq!(check_stream(&history, EventCoverage::All), []);
+        assert_eq!(check_log(&history, &expected), []);
+    }
+}
+
+/// Writes one event for each number.
+async fn write_events(backend: &Caller, numbers: Range<i64>) {
+    let numbers: Vec<i64> = numbers.collect();
     let writers = numbers.chunks(numbers.len() / WRITERS).map(|numbers| async move {
         for number in numbers {
-            backend
-                .ask(large_request(&format!("w{number}"), "secret_write", CONTEXT_BYTES))
-                .await
-                .expect("held");
+            let call = large_request(&format!("w{number}"), "secret_write", CONTEXT_BYTES);
+            backend.require_pending(call).await;
         }
     });
     join_all(writers).await;
 }
 
-/// The current and the peak resident memory of a process.
-fn memory(process: &Process) -> [i64; 2] {
-    [process.resident_kib(), process.peak_kib()]
-}
-
-/// Reads a stream, and resumes it when it is closed. Returns why it was closed.
-async fn read_and_resume(
-    address: std::net::SocketAddr,
-    mut stream: Streaming<WatchApprovalsResponse>,
-    head: i64,
-) -> (Vec<WatchApprovalsResponse>, Vec<String>) {
+/// Reads a stream up to [`FINAL_HEAD`], and resumes it whenever the server closes it. The server
+/// may fail only with `UNAVAILABLE`, which tells a subscriber to resume.
+async fn read_and_resume(viewer: Caller, mut stream: Stream) -> Vec<WatchApprovalsResponse> {
     let mut history = Vec::new();
-    let mut closed = Vec::new();
-    let viewer = Caller::new(address, "viewer").await;
-    while let Err(ended) = read_up_to(&mut stream, head, &mut history).await {
-        assert_resumable(&ended);
-        closed.push(refusal(&ended).1);
-        let last = history.last().expect("the first bookmark");
+    while let Err(error) = read_up_to(&mut stream, FINAL_HEAD, &mut history).await {
+        assert_eq!(error.code(), Code::Unavailable, "{error:?}");
+
+        let cursor = &history.last().unwrap().cursor;
         stream = loop {
-            match viewer.watch(after(&last.cursor)).await {
+            match viewer.watch(after(cursor)).await {
                 Ok(stream) => break stream,
-                Err(refused) => assert_resumable(&refused),
+                Err(error) => assert_eq!(error.code(), Code::Unavailable, "{error:?}"),
             }
         };
     }
-    (history, closed)
+    history
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
-async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
-    let Fixture { database, server: process, backend, alice, .. } = Fixture::spawn().await;
-    write(&backend, 0..EVENTS_BEFORE).await;
-    let head = i64::try_from(EVENTS_BEFORE + EVENTS_AFTER).expect("fits");
-    let [before, _] = memory(&process);
-
-    let opened = (0..STALLED_SUBSCRIBERS).map(|number| async move {
-        let start = if number % 2 == 0 { WatchStart::Oldest } else { WatchStart::Unspecified };
-        let viewer = Caller::with_min_windows(process.address, "viewer").await;
-        viewer.watch(from(start)).await.expect("a stream")
-    });
-    let mut unread = join_all(opened).await;
-    let [opened, _] = memory(&process);
-    let stream = alice.watch(from(WatchStart::Oldest)).await.expect("a stream");
-    let address = process.address;
-    let reading = tokio::spawn(async move {
-        let (history, closed) = read_and_resume(address, stream, head).await;
-        println!("the reader was closed for {closed:?}");
-        (history, Instant::now())
-    });
-    write(&backend, EVENTS_BEFORE..EVENTS_BEFORE + EVENTS_AFTER).await;
-    let written = Instant::now();
-    let (history, read) = reading.await.expect("read");
-    let [after, most] = memory(&process);
-    let log = stream_check::log(&database.url).await;
-    assert_eq!(check_stream(&history, EventCoverage::All), []);
-    assert_eq!(check_log(&history, &log), []);
-    println!(
-        "{head} events of {CONTEXT_BYTES} bytes beside {STALLED_SUBSCRIBERS} that never read: the reader had the last {:?} after its \
-         answer; the server held {before} KiB without them, {opened} with them, {after} at the end, {most} at most",
-        read.saturating_duration_since(written)
-    );
-    let limit = i64::try_from(STALLED_SUBSCRIBERS).unwrap() * PER_CLIENT_KIB + OTHER_KIB;
-    assert!(most - before < limit, "{} KiB more, and {limit} are allowed", most - before);
-
-    // Finally some of them read. The others disconnect without blocking anything.
-    let mut rng = seeded_rng();
-    for number in 0..8 {
-        let at = rng.usize(0..unread.len());
-        let (history, closed) =
-            read_and_resume(process.address, unread.swap_remove(at), head).await;
-        assert_eq!(check_stream(&history, EventCoverage::All), []);
-        let first = stream_check::entries(&history)[0].revision;
-        let due: Vec<_> = log.iter().filter(|entry| entry.revision >= first).cloned().collect();
-        assert_eq!(check_log(&history, &due), []);
-        assert!([1, 1 + i64::try_from(EVENTS_BEFORE).expect("fits")].contains(&first), "{first}");
-        println!("reader {number}: {} messages, closed for {closed:?}", history.len());
-    }
-}
-
-/// Regression: a context of many small lists is thirty times larger as proto messages, and an
-/// unread stream buffered dozens of them.
+/// Regression: a context of many small lists is thirty times larger as proto messages, and a
+/// stalled stream buffered dozens of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn unread_messages_are_not_expanded_in_memory() {
-    const PENDING: usize = 40;
     const STREAMS: usize = 12;
     let Fixture { server, backend, .. } = Fixture::spawn().await;
-    let value = |kind| prost_types::Value { kind: Some(kind) };
-    let list = |values| value(Kind::ListValue(prost_types::ListValue { values }));
-    let lists = list(vec![list(vec![value(Kind::NumberValue(0.0))]); 13_000]);
-    for number in 0..PENDING {
-        let fields = [("a".to_owned(), lists.clone())].into();
-        let context = Some(prost_types::Struct { fields }.into());
-        let ask = request(&format!("w{number}"), "secret_write");
-        backend.ask(RequireApprovalRequest { context, ..ask }).await.expect("held");
+    let lists = list(vec![list(vec![Value { kind: Some(Kind::NumberValue(0.0)) }]); 13_000]);
+    for number in 0..40 {
+        let context = Some(Struct { fields: [("a".to_owned(), lists.clone())].into() }.into());
+        let call = RequireApprovalRequest { context, ..write_secret(&format!("w{number}")) };
+        backend.require_pending(call).await;
     }
-    let [before, _] = memory(&server);
-    let mut unread = Vec::new();
+    let kib_before = server.resident_kib();
+
+    // Each subscriber reads only its first message.
+    let mut stalled = Vec::new();
     for start in [WatchStart::Pending, WatchStart::Oldest] {
         for _ in 0..STREAMS / 2 {
-            // Only its first message is read.
-            let mut stream =
-                server.caller("viewer").await.watch(from(start)).await.expect("a stream");
-            stream.message().await.expect("a message").expect("no end");
-            unread.push(stream);
+            let mut stream = server.caller("viewer").await.watch(from(start)).await.unwrap();
+            next(&mut stream).await;
+            stalled.push(stream);
         }
     }
-    // The highest use within some seconds, while the server reads ahead.
-    let until = Instant::now() + Duration::from_secs(3);
-    let mut most = 0;
+
+    let kib_per_stream = (max_resident_kib(&server).await - kib_before) / STREAMS as i64;
+    assert!(kib_per_stream < 12 * 1024, "{kib_per_stream} KiB");
+}
+
+fn list(values: Vec<Value>) -> Value {
+    Value { kind: Some(Kind::ListValue(ListValue { values })) }
+}
+
+/// Samples a server's memory for three seconds, in which it reads ahead for its streams.
+async fn max_resident_kib(server: &Process) -> i64 {
+    let end = Instant::now() + Duration::from_secs(3);
     let wait = Wait::until("the sampling ends");
-    while Instant::now() < until {
-        most = most.max(memory(&server)[0]);
+
+    let mut max_kib = 0;
+    while Instant::now() < end {
+        max_kib = max_kib.max(server.resident_kib());
         wait.pause().await;
     }
-    let each = (most - before) / STREAMS as i64;
-    println!("{each} KiB for each of {STREAMS} that do not read");
-    assert!(each < 12 * 1024, "{each} KiB");
+    max_kib
 }

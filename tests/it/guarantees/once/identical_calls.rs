@@ -6,66 +6,88 @@ use approval_core::approval::{
     budget::{Amount, Budget, Charge},
     gate::{Allowance, GateOutcome, Require},
 };
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use jiff::SignedDuration;
 
-use crate::service::{Service, call};
+use crate::{
+    guarantees::support::COUNT_BATCHES,
+    service::{Service, call},
+};
 
 /// The test's runtime has one thread, so all calls are queued before the executor takes any.
-async fn together(service: &Service, calls: impl Iterator<Item = Require>) -> Vec<GateOutcome> {
-    let answers = join_all(calls.map(|call| service.require(call))).await;
-    answers.into_iter().map(|answer| answer.expect("an answer")).collect()
+async fn require_together(service: &Service, calls: Vec<Require>) -> Vec<GateOutcome> {
+    try_join_all(calls.into_iter().map(|call| service.require(call))).await.unwrap()
 }
 
-fn within_budget(max_calls: u32) -> Require {
+/// A call that needs no approval until its budget has allowed `max_calls` calls.
+fn budgeted_call(max_calls: u32) -> Require {
     let window = SignedDuration::from_hours(1);
     let budget = Budget { name: "deletions".to_owned(), max_sum: None, max_calls, window };
+
     let mut call = call();
     call.terms.charges = vec![Charge { budget, amount: Amount::from(0) }];
     call
 }
 
-#[tokio::test]
-async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
-    let service = Service::new().await;
-    let reason = |n| Text::parse(format!("attempt {n}")).expect("text");
-    let calls = (0..100).map(|n| Require { reason: reason(n), ..within_budget(90) });
-    let mut used = 0;
-    let mut held = Vec::new();
-    for answer in together(&service, calls).await {
-        match answer {
-            GateOutcome::Allowed(Allowance::Used(_)) => used += 1,
-            GateOutcome::Pending { approval, .. } => held.push(approval.id()),
-            other => panic!("{other:?}"),
-        }
-    }
-    assert_eq!((used, &held), (90, &vec![held[0]; 10]));
-    let count = async |query| service.database.count(query).await;
-    assert!(count("SELECT count(DISTINCT batch_id) FROM approval_authority.events").await <= 2);
-    assert_eq!(
-        count("SELECT max(total_calls)::bigint FROM approval_authority.budget_uses WHERE namespace <> '*'").await,
-        90
-    );
-    let stored = service.store.approval(&Namespace::default_namespace(), held[0]).await;
-    let reasons = stored.expect("read").expect("the request").approval.additional_reasons;
-    assert_eq!(reasons.len(), 4, "added in the batch that created the request");
+fn with_key(call: Require) -> Require {
+    Require { key: Some(IdempotencyKey::parse("execution-1").unwrap()), ..call }
 }
 
 #[tokio::test]
-async fn simultaneous_retries_of_one_attempt_count_once() {
-    let key = IdempotencyKey::parse("attempt").ok();
+async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
     let service = Service::new().await;
-    service.decide(service.pending().await, Decision::Approve).await.expect("approved");
-    let answers = together(&service, (0..20).map(|_| Require { key: key.clone(), ..call() })).await;
-    let count = |replay| {
-        let is_counted = |answer: &&GateOutcome| matches!(answer, GateOutcome::Approved { replayed, .. } if *replayed == replay);
-        answers.iter().filter(is_counted).count()
-    };
-    assert_eq!((count(false), count(true)), (1, 19));
+    let calls = (0..100).map(|number| Require {
+        reason: Text::parse(format!("attempt {number}")).unwrap(),
+        ..budgeted_call(90)
+    });
 
-    let key = IdempotencyKey::parse("another attempt").ok();
-    let calls = (0..20).map(|_| Require { key: key.clone(), ..within_budget(90) });
-    let answers = together(&service, calls).await;
-    let replayed = GateOutcome::Allowed(Allowance::Replayed);
-    assert_eq!(answers.iter().filter(|answer| **answer == replayed).count(), 19);
+    let mut allowed_count = 0;
+    let mut request_ids = Vec::new();
+    for outcome in require_together(&service, calls.collect()).await {
+        match outcome {
+            GateOutcome::Allowed(Allowance::Used(_)) => allowed_count += 1,
+            GateOutcome::Pending { approval, .. } => request_ids.push(approval.id()),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    // The budget allows 90 calls, and records each of them.
+    assert_eq!(allowed_count, 90);
+    let recorded_calls = "SELECT max(total_calls)::bigint FROM approval_authority.budget_uses
+        WHERE namespace <> '*'";
+    assert_eq!(service.database.count(recorded_calls).await, 90);
+    assert!(service.database.count(COUNT_BATCHES).await <= 2);
+
+    // The other ten share one request, which takes their reasons up to its limit.
+    let request_id = request_ids[0];
+    assert_eq!(request_ids, [request_id; 10]);
+    let stored = service.store.approval(&Namespace::default_namespace(), request_id).await;
+    assert_eq!(stored.unwrap().unwrap().approval.additional_reasons.len(), 4);
+}
+
+#[tokio::test]
+async fn simultaneous_retries_consume_an_approval_once() {
+    let service = Service::new().await;
+    service.decide(service.pending().await, Decision::Approve).await.unwrap();
+
+    let outcomes = require_together(&service, vec![with_key(call()); 20]).await;
+
+    let consumed =
+        outcomes.iter().filter(|it| matches!(it, GateOutcome::Approved { replayed: false, .. }));
+    let replayed =
+        outcomes.iter().filter(|it| matches!(it, GateOutcome::Approved { replayed: true, .. }));
+    assert_eq!(consumed.count(), 1);
+    assert_eq!(replayed.count(), 19);
+}
+
+#[tokio::test]
+async fn simultaneous_retries_use_a_budget_once() {
+    let service = Service::new().await;
+
+    let outcomes = require_together(&service, vec![with_key(budgeted_call(90)); 20]).await;
+
+    let used = outcomes.iter().filter(|it| matches!(it, GateOutcome::Allowed(Allowance::Used(_))));
+    let replayed = outcomes.iter().filter(|it| **it == GateOutcome::Allowed(Allowance::Replayed));
+    assert_eq!(used.count(), 1);
+    assert_eq!(replayed.count(), 19);
 }

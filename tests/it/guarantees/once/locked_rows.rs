@@ -1,94 +1,106 @@
-//! Another session has locked an approval, as `erase` does. It must never look absent, and nobody
-//! may wait for it while holding the log.
+//! Another session has locked an approval, as `erase` does. The approval must never look absent,
+//! and no call may wait for it while holding the log's lock.
 
 use approval_client::proto::{ApprovalState, Decision, Outcome};
-use tokio_postgres::Client;
+use tonic::Code;
 
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{id, refusal, request},
-    requests::{for_person, with_key},
+    guarantees::support::HeldLock,
+    harness::assert_error,
+    requests::{delete_workspace, for_person, with_key},
 };
 
-const DELETE: &str = "delete_workspace";
-
-async fn lock(database: &Database, id: &str) -> Client {
-    let holder = database.connect().await;
-    let lock =
-        format!("BEGIN; SELECT FROM approval_authority.approvals WHERE id = '{id}' FOR UPDATE");
-    holder.batch_execute(&lock).await.unwrap();
-    holder
-}
-
-async fn until_waiting_for_a_row(database: &Database, count: i64) {
-    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
+async fn until_calls_wait_for_an_approval(database: &Database, count: i64) {
+    let count_waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query LIKE '%wait_for_approval%'";
-    database.until_count(waiting, count..).await;
+    database.until_count(count_waiting, count..).await;
 }
 
-/// Runs a call that must wait for an approval, and then unlocks that.
-async fn once_unlocked<T>(database: &Database, id: &str, call: impl Future<Output = T>) -> T {
-    let holder = lock(database, id).await;
-    let unlock = async {
-        until_waiting_for_a_row(database, 1).await;
-        holder.batch_execute("ROLLBACK").await.unwrap();
+/// Locks an approval, starts a call, and releases the lock once the call waits for it. Panics if
+/// the call ends without waiting.
+async fn assert_waits_for<T>(database: &Database, id: &str, call: impl Future<Output = T>) -> T {
+    let lock = HeldLock::on_approval(database, id).await;
+    let release = async {
+        until_calls_wait_for_an_approval(database, 1).await;
+        lock.release().await;
         std::future::pending().await
     };
-    tokio::select! {
-        answer = call => {
-            let is_locked = "SELECT pg_current_xact_id_if_assigned() IS NOT NULL";
-            assert!(!holder.query_one(is_locked, &[]).await.unwrap().get::<_, bool>(0), "no wait");
-            answer
-        }
-        never = unlock => never,
-    }
+
+    let result = tokio::select! {
+        result = call => result,
+        never = release => never,
+    };
+
+    let query = "SELECT pg_current_xact_id_if_assigned() IS NULL";
+    let is_released: bool = lock.session.query_one(query, &[]).await.unwrap().get(0);
+    assert!(is_released, "the call did not wait for the lock");
+    result
 }
 
 #[tokio::test]
 async fn stop_commits_while_a_verdict_and_a_move_wait_for_a_locked_approval() {
     let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
-    for (workspace, parent) in [("root", ""), ("other", ""), ("w1", "root")] {
-        admin.put_workspace(workspace, parent).await.unwrap();
-    }
-    let held = id(&backend.require("w1", DELETE).await);
-    let holder = lock(&database, &held).await;
-    let stop_meanwhile = async {
-        until_waiting_for_a_row(&database, 2).await;
+    admin.put_tree(&[("root", ""), ("other", ""), ("w1", "root")]).await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+    let lock = HeldLock::on_approval(&database, &request_id).await;
+
+    let stop_and_release = async {
+        until_calls_wait_for_an_approval(&database, 2).await;
         alice.stop("other", "agent-7").await.unwrap();
         assert_eq!(database.waiting_for_locks().await, 2, "both are still waiting");
-        holder.batch_execute("ROLLBACK").await.unwrap();
+        lock.release().await;
     };
-    let (decided, moved, ()) = tokio::join!(
-        alice.decide(&held, Decision::Approve),
+    let (verdict, moved, ()) = tokio::join!(
+        alice.decide(&request_id, Decision::Approve),
         admin.put_workspace("w1", "other"),
-        stop_meanwhile,
+        stop_and_release,
     );
-    moved.unwrap();
+
     // The move cancels the request, before or after the verdict.
-    assert!(decided.err().is_none_or(|status| refusal(&status).1 == "NOT_PENDING"));
-    assert!(alice.get(&held).await.unwrap().cancellation.is_some());
+    moved.unwrap();
+    assert!(alice.get(&request_id).await.unwrap().cancellation.is_some());
+    if verdict.is_err() {
+        assert_error(verdict, Code::FailedPrecondition, "NOT_PENDING");
+    }
 }
 
 #[tokio::test]
-async fn locked_approval_is_never_taken_for_an_absent_one() {
+async fn verdict_call_and_retry_each_wait_for_their_locked_approval() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
-    let attempt = with_key("attempt-1", request("w1", DELETE));
-    let held = id(&backend.ask(attempt.clone()).await.unwrap());
-    once_unlocked(&database, &held, alice.approve(&held)).await;
-    let used = once_unlocked(&database, &held, backend.ask(attempt.clone())).await.unwrap();
-    assert_eq!((used.outcome(), used.replayed), (Outcome::Approved, false));
-    assert!(once_unlocked(&database, &held, backend.ask(attempt)).await.unwrap().replayed);
+    let call = with_key("execution-1", delete_workspace("w1"));
+    let id = backend.require_pending(call.clone()).await.id;
 
-    // A denial has to revoke the approval of another requester.
-    let for_sam = for_person("sam", request("w2", DELETE));
-    let duplicate = alice.approve(&id(&backend.ask(for_sam.clone()).await.unwrap())).await.id;
-    let denied = id(&backend.require("w2", DELETE).await);
-    once_unlocked(&database, &duplicate, alice.deny(&denied)).await;
-    assert!(alice.state(&duplicate).await == ApprovalState::Revoked);
+    assert_waits_for(&database, &id, alice.approve(&id)).await;
+
+    let response = assert_waits_for(&database, &id, backend.ask(call.clone())).await.unwrap();
+    assert_eq!(response.outcome(), Outcome::Approved);
+    assert!(!response.replayed);
+
+    let retry = assert_waits_for(&database, &id, backend.ask(call)).await.unwrap();
+    assert!(retry.replayed);
+}
+
+#[tokio::test]
+async fn denial_waits_for_the_locked_approval_that_it_must_revoke() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let sams_id = backend.obtain_approval(&alice, for_person("sam", delete_workspace("w1"))).await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    assert_waits_for(&database, &sams_id, alice.deny(&request_id)).await;
+
+    assert_eq!(alice.state(&sams_id).await, ApprovalState::Revoked);
+}
+
+#[tokio::test]
+async fn locked_denial_still_refuses_the_operation() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
+    alice.deny(&denied_id).await;
+
+    let _lock = HeldLock::on_approval(&database, &denied_id).await;
 
     // This is the first call for Kim, so it goes into a batch, which cannot lock the denial.
-    let _holder = lock(&database, &denied).await;
-    let for_kim = for_person("kim", for_sam);
-    assert_eq!(backend.ask(for_kim).await.unwrap().outcome(), Outcome::Denied);
+    backend.require_denied(for_person("kim", delete_workspace("w1"))).await;
 }

@@ -1,209 +1,194 @@
-//! Responses that are lost around COMMIT, and calls that are repeated with their idempotency key.
+//! Responses that are lost around COMMIT, and calls that are retried with their idempotency key.
 
 use approval_client::proto::{
-    ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
+    ApprovalState, Outcome, RequireApprovalRequest, RequireApprovalResponse,
 };
-use futures_util::future::join_all;
-use tonic::Code;
-use tonic_types::StatusExt;
+use tonic::{Code, Status};
 
 use crate::{
     database::Database,
-    edit::Edit,
-    harness::{Caller, id, outcome_and_state, refusal, request},
+    guarantees::support::COUNT_EVENTS,
+    harness::assert_error,
     relay::{CommitAction, Relay},
-    requests::with_key,
-    server::{Process, ServerBuilder, policy_text},
+    requests::{mint_token, with_key, write_secret},
+    server::{Process, ServerBuilder},
 };
 
-/// A server behind a proxy, and another beside it on the same database.
+/// Two servers on one database. The test can disrupt the commits of one of them.
 struct Servers {
     database: Database,
-    behind: Process,
-    beside: Process,
-    proxy: Relay,
+    /// Reaches the database through `relay`.
+    relayed: Process,
+    direct: Process,
+    relay: Relay,
 }
 
 impl Servers {
     async fn new() -> Self {
         let database = Database::new().await;
-        let proxy = Relay::to_database(&database.url).await;
-        let (behind, beside) = tokio::join!(
-            ServerBuilder::new(&proxy.url).spawn(),
+        let relay = Relay::to_database(&database.url).await;
+        let (relayed, direct) = tokio::join!(
+            ServerBuilder::new(&relay.url).spawn(),
             ServerBuilder::new(&database.url).spawn()
         );
-        Self { database, behind, beside, proxy }
+        Self { database, relayed, direct, relay }
     }
 
-    /// Requests and approves an operation. Returns the approval.
-    async fn approved(&self, workspace: &str) -> String {
-        let held =
-            id(&self.beside.caller("backend").await.require(workspace, "secret_write").await);
-        self.beside.caller("alice").await.approve(&held).await;
-        held
+    /// Requests and approves the operation of [`keyed_call`], on the direct server.
+    async fn obtain_approval(&self, workspace: &str) -> String {
+        let backend = self.direct.caller("backend").await;
+        let alice = self.direct.caller("alice").await;
+        backend.obtain_approval(&alice, write_secret(workspace)).await
     }
 
-    /// How many events of this type the approval has.
-    async fn times(&self, kind: &str, approval: &str) -> i64 {
-        let query = format!(
-            "SELECT count(*) FROM approval_authority.events
-             WHERE type = '{kind}' AND approval_id = '{approval}'"
-        );
-        self.database.count(&query).await
+    async fn count_events(&self, event_type: &str, approval_id: &str) -> i64 {
+        let condition = format!("type = '{event_type}' AND approval_id = '{approval_id}'");
+        self.database.count(&format!("{COUNT_EVENTS} WHERE {condition}")).await
     }
 }
 
-fn assert_let_through(answer: &RequireApprovalResponse, approval: &str, replayed: bool) {
-    assert_eq!(outcome_and_state(answer), (Outcome::Approved, ApprovalState::Consumed));
-    assert_eq!((id(answer).as_str(), answer.replayed), (approval, replayed));
+/// Each workspace has one idempotency key, so a second call for the workspace is a retry.
+fn keyed_call(workspace: &str) -> RequireApprovalRequest {
+    with_key(&format!("execution in {workspace}"), write_secret(workspace))
 }
 
-/// A call with an idempotency key.
-fn attempt(workspace: &str) -> RequireApprovalRequest {
-    with_key(&format!("attempt on {workspace}"), request(workspace, "secret_write"))
+/// Asserts that the call is allowed, and is the one that consumed the approval.
+#[track_caller]
+fn assert_consumed(result: Result<RequireApprovalResponse, Status>, approval_id: &str) {
+    let response = result.unwrap();
+    assert_allowed(&response, approval_id);
+    assert!(!response.replayed);
+}
+
+/// Asserts that the call is allowed as a retry of the call that consumed the approval.
+#[track_caller]
+fn assert_replayed(result: Result<RequireApprovalResponse, Status>, approval_id: &str) {
+    let response = result.unwrap();
+    assert_allowed(&response, approval_id);
+    assert!(response.replayed);
+}
+
+#[track_caller]
+fn assert_allowed(response: &RequireApprovalResponse, approval_id: &str) {
+    assert_eq!(response.outcome(), Outcome::Approved);
+    let approval = response.approval.as_ref().unwrap();
+    assert_eq!(approval.id, approval_id);
+    assert_eq!(approval.state(), ApprovalState::Consumed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_call_gets_the_response_that_a_killed_server_did_not_send() {
+async fn retry_gets_the_response_that_a_killed_server_did_not_send() {
     let mut servers = Servers::new().await;
-    let approved = servers.approved("w1").await;
-    servers.proxy.next(&[CommitAction::AnswerHeld]);
-    let backend = servers.behind.caller("backend").await;
-    let unanswered = tokio::spawn(async move { backend.ask(attempt("w1")).await });
-    servers.proxy.until_disrupted(1).await;
-    assert_eq!(servers.times("CONSUMED", &approved).await, 1, "committed, and nobody was told");
-    servers.behind.child.kill().await.expect("killed");
-    unanswered.await.expect("no panic").expect_err("the server is gone");
+    let id = servers.obtain_approval("w1").await;
 
-    let backend = servers.beside.caller("backend").await;
+    // The server consumes the approval, and is killed before it learns that.
+    servers.relay.next(&[CommitAction::AnswerHeld]);
+    let unanswered = servers.relayed.caller("backend").await.ask_in_background(keyed_call("w1"));
+    servers.relay.until_disrupted(1).await;
+    assert_eq!(servers.count_events("CONSUMED", &id).await, 1);
+    servers.relayed.child.kill().await.unwrap();
+    unanswered.await.unwrap().unwrap_err();
+
+    // The other server allows retries, without consuming anything.
+    let backend = servers.direct.caller("backend").await;
     for _ in 0..2 {
-        let again = backend.ask(attempt("w1")).await.expect("the answer that was lost");
-        assert_let_through(&again, &approved, true);
+        assert_replayed(backend.ask(keyed_call("w1")).await, &id);
     }
-    assert_eq!(servers.times("CONSUMED", &approved).await, 1);
-    let without_the_key = backend.require("w1", "secret_write").await;
-    assert_eq!(without_the_key.outcome(), Outcome::Pending, "another attempt asks anew");
+    assert_eq!(servers.count_events("CONSUMED", &id).await, 1);
+
+    // A call without the key is another execution, which needs its own approval.
+    backend.require_pending(write_secret("w1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_executor_finds_out_whether_a_commit_succeeded() {
+async fn server_finds_out_whether_a_commit_in_doubt_succeeded() {
+    use CommitAction::{AnswerHeld, AnswerLost, Lost};
     let servers = Servers::new().await;
-    let backend = servers.behind.caller("backend").await;
+    let backend = servers.relayed.caller("backend").await;
     // The server waits 9 s for the first response, and 100 ms before each further attempt.
-    let late = [&[CommitAction::AnswerHeld][..], &[CommitAction::AnswerLost; 15]].concat();
+    let lost_until_the_timeout = [&[AnswerHeld][..], &[AnswerLost; 15]].concat();
     let cases: [(&str, &[CommitAction]); 4] = [
-        ("the answer is lost", &[CommitAction::AnswerLost]),
-        (
-            "so is that of the first try to find out",
-            &[CommitAction::AnswerLost, CommitAction::AnswerLost],
-        ),
-        ("COMMIT is lost", &[CommitAction::Lost]),
-        ("the commit is in doubt when the call times out", &late),
+        ("response-lost", &[AnswerLost]),
+        ("response-to-the-first-inquiry-lost-too", &[AnswerLost, AnswerLost]),
+        ("commit-lost", &[Lost]),
+        ("in-doubt-when-the-call-times-out", &lost_until_the_timeout),
     ];
-    let mut disrupted = 0;
-    for (case, fates) in cases {
-        let approved = servers.approved(case).await;
-        servers.proxy.next(fates);
-        let through = backend.ask(attempt(case)).await.expect(case);
-        assert_let_through(&through, &approved, false);
-        disrupted += fates.len();
-        assert_eq!(servers.proxy.disrupted(), disrupted, "{case}");
-        assert_eq!(servers.times("CONSUMED", &approved).await, 1, "{case}");
-        let again = backend.ask(attempt(case)).await.expect(case);
-        assert_let_through(&again, &approved, true);
+
+    for (workspace, disruptions) in cases {
+        println!("case: {workspace}");
+        let id = servers.obtain_approval(workspace).await;
+        let disrupted_before = servers.relay.disrupted();
+        servers.relay.next(disruptions);
+
+        let result = backend.ask(keyed_call(workspace)).await;
+
+        assert_consumed(result, &id);
+        assert_eq!(servers.relay.disrupted() - disrupted_before, disruptions.len());
+        assert_eq!(servers.count_events("CONSUMED", &id).await, 1);
+        assert_replayed(backend.ask(keyed_call(workspace)).await, &id);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failed_call_returns_an_error_and_changes_nothing() {
+async fn call_whose_commit_is_lost_twice_fails_and_leaves_the_approval_unused() {
     let servers = Servers::new().await;
-    let approved = servers.approved("w1").await;
-    let backend = servers.behind.caller("backend").await;
-    // With the second COMMIT the executor finds out whether the first succeeded.
-    servers.proxy.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::Lost]);
-    let refused = backend.ask(attempt("w1")).await.expect_err("lost twice");
-    assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
-    assert!(refused.message().contains("this attempt changed nothing"), "{refused:?}");
-    assert_eq!(servers.times("CONSUMED", &approved).await, 0);
-    let through = backend.ask(attempt("w1")).await.expect("let through");
-    assert_let_through(&through, &approved, false);
+    let id = servers.obtain_approval("w1").await;
+    let backend = servers.relayed.caller("backend").await;
+    // With the second COMMIT, the server finds out that the first one failed.
+    servers.relay.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::Lost]);
+
+    let result = backend.ask(keyed_call("w1")).await;
+
+    let error = assert_error(result, Code::Unavailable, "STORE_UNAVAILABLE");
+    assert!(error.message().contains("this attempt changed nothing"), "{error:?}");
+    assert_eq!(servers.count_events("CONSUMED", &id).await, 0);
+    assert_consumed(backend.ask(keyed_call("w1")).await, &id);
 }
 
-/// A repeated response adds no event, so the executor cannot find out whether its COMMIT succeeded.
+/// A replay adds no event, so the server cannot find out whether its COMMIT succeeded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_response_is_not_sent_without_a_confirmed_commit() {
+async fn response_is_not_replayed_without_a_confirmed_commit() {
     let servers = Servers::new().await;
-    let approved = servers.approved("w1").await;
-    let backend = servers.behind.caller("backend").await;
-    assert_let_through(&backend.ask(attempt("w1")).await.expect("first"), &approved, false);
-    for fate in [CommitAction::Lost, CommitAction::AnswerLost] {
-        servers.proxy.next(&[fate]);
-        let refused = backend.ask(attempt("w1")).await.expect_err("not confirmed");
-        assert_eq!(refusal(&refused), (Code::Unavailable, "OUTCOME_UNKNOWN".to_owned()));
+    let id = servers.obtain_approval("w1").await;
+    let backend = servers.relayed.caller("backend").await;
+    assert_consumed(backend.ask(keyed_call("w1")).await, &id);
+
+    for disruption in [CommitAction::Lost, CommitAction::AnswerLost] {
+        servers.relay.next(&[disruption]);
+        assert_error(backend.ask(keyed_call("w1")).await, Code::Unavailable, "OUTCOME_UNKNOWN");
     }
-    assert_let_through(&backend.ask(attempt("w1")).await.expect("again"), &approved, true);
+
+    assert_replayed(backend.ask(keyed_call("w1")).await, &id);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_verdict_counts_once_if_its_response_is_lost() {
+async fn verdict_counts_once_if_the_response_to_its_commit_is_lost() {
     let servers = Servers::new().await;
-    let held = id(&servers.beside.caller("backend").await.require("w1", "org_token_mint").await);
-    let alice = servers.behind.caller("alice").await;
-    servers.proxy.next(&[CommitAction::AnswerLost]);
-    let reviewed = alice.decide(&held, Decision::Approve).await.expect("found out");
-    assert_eq!((reviewed.state(), reviewed.version), (ApprovalState::Pending, 2));
-    assert_eq!((servers.proxy.disrupted(), servers.times("REVIEWED", &held).await), (1, 1));
+    let id = servers.direct.caller("backend").await.require_pending(mint_token("w1")).await.id;
+    let alice = servers.relayed.caller("alice").await;
+    servers.relay.next(&[CommitAction::AnswerLost]);
+
+    let request = alice.approve(&id).await;
+
+    assert_eq!(servers.relay.disrupted(), 1);
+    assert_eq!(request.state(), ApprovalState::Pending, "the quorum is two");
+    assert_eq!(request.version, 2);
+    assert_eq!(servers.count_events("REVIEWED", &id).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idempotency_key_is_valid_for_ten_minutes() {
+async fn idempotency_key_is_valid_for_ten_minutes() {
     let servers = Servers::new().await;
-    let approved = servers.approved("w1").await;
-    let backend = servers.behind.caller("backend").await;
-    assert_let_through(&backend.ask(attempt("w1")).await.expect("first"), &approved, false);
+    let id = servers.obtain_approval("w1").await;
+    let backend = servers.relayed.caller("backend").await;
+    assert_consumed(backend.ask(keyed_call("w1")).await, &id);
+
     servers.database.move_clock("9 minutes 50 seconds").await;
-    assert_let_through(&backend.ask(attempt("w1")).await.expect("in time"), &approved, true);
-    servers.database.move_clock("10 minutes").await;
-    for process in [&servers.behind, &servers.beside] {
-        let spent = process.caller("backend").await.ask(attempt("w1")).await.expect_err("over");
-        assert_eq!(refusal(&spent), (Code::Aborted, "IDEMPOTENCY_KEY_SPENT".to_owned()));
-    }
-}
+    assert_replayed(backend.ask(keyed_call("w1")).await, &id);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn max_pending_is_exact_across_servers() {
-    const MAX_PENDING: usize = 5;
-    const CALLS: usize = 60;
-    let database = Database::new().await;
-    let policy = policy_text().set("defaults.max_pending", i64::try_from(MAX_PENDING).unwrap());
-    let serve = || ServerBuilder::new(&database.url).policy(&policy).spawn();
-    let (one, two) = tokio::join!(serve(), serve());
-    let backends: [Caller; 2] = [one.caller("backend").await, two.caller("backend").await];
-    let calls = (0..CALLS).map(|number| {
-        let backend = backends[number % 2].clone();
-        let mut ask = request("w1", "secret_write");
-        ask.on_behalf_of = format!("agent-{number}");
-        tokio::spawn(async move { backend.ask(ask).await })
-    });
-    let mut pending = 0;
-    let mut refused = 0;
-    for call in join_all(calls).await {
-        match call.expect("no panic") {
-            Ok(answer) => {
-                assert_eq!(answer.outcome(), Outcome::Pending);
-                pending += 1;
-            }
-            Err(status) => {
-                let expected = (Code::ResourceExhausted, "TOO_MANY_PENDING".to_owned());
-                assert_eq!(refusal(&status), expected);
-                let details = status.get_error_details();
-                let info = details.error_info().expect("details");
-                assert_eq!(info.metadata["limit"], MAX_PENDING.to_string());
-                refused += 1;
-            }
-        }
+    servers.database.move_clock("10 minutes").await;
+    for server in [&servers.relayed, &servers.direct] {
+        let result = server.caller("backend").await.ask(keyed_call("w1")).await;
+        assert_error(result, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
     }
-    assert_eq!((pending, refused), (MAX_PENDING, CALLS - MAX_PENDING));
-    let rows = "SELECT count(*) FROM approval_authority.approvals";
-    assert_eq!(database.count(rows).await, 5);
 }

@@ -1,4 +1,4 @@
-//! Once: one approval lets one operation through, whatever crashes, races or is retried.
+//! Once: one approval allows one operation, despite crashes, races and retries.
 
 mod identical_calls;
 mod locked_rows;

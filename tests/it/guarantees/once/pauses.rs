@@ -1,194 +1,204 @@
-//! Agents that pause: they request first, and name the approval when they resume.
+//! Agents that pause: they prepare a request first, and name its approval when they resume.
 
 use approval_client::proto::{
     Approval, ApprovalState, Outcome, PrepareApprovalRequest, RequireApprovalRequest,
 };
-use tonic::{Code, Status};
+use tonic::Code;
+use uuid::Uuid;
 
 use crate::{
     fixture::Fixture,
-    harness::{Caller, id, outcome_and_state, refusal, request},
+    harness::{Caller, assert_error},
     poll::eventually,
+    requests::{delete_workspace, naming, with_key, with_reason, with_wait},
     server::{policy_text, tokens_text},
 };
 
-async fn ask(caller: &Caller, workspace: &str, action: &str) -> Option<Approval> {
+/// Calls `PrepareApproval`, which requests an approval but never consumes one.
+async fn prepare(caller: &Caller, workspace: &str, action: &str) -> Option<Approval> {
     let request = PrepareApprovalRequest {
         workspace_id: workspace.to_owned(),
         action: action.to_owned(),
         ..Default::default()
     };
-    let response = caller.approvals.clone().prepare_approval(request).await.expect("an answer");
-    response.into_inner().approval
+    caller.approvals.clone().prepare_approval(request).await.unwrap().into_inner().approval
 }
 
-/// Resumes with an approval, as a new attempt.
-async fn resume_with(
-    caller: &Caller,
-    workspace: &str,
-    id: &str,
-) -> Result<Outcome, (Code, String)> {
-    let named = RequireApprovalRequest {
-        approval_id: id.to_owned(),
-        idempotency_key: uuid::Uuid::new_v4().to_string(),
-        ..request(workspace, "delete_workspace")
-    };
-    let answer = caller.ask(named).await.map_err(|status: Status| refusal(&status))?;
-    Ok(answer.outcome())
+async fn prepare_deletion(caller: &Caller, workspace: &str) -> Approval {
+    prepare(caller, workspace, "delete_workspace").await.unwrap()
 }
 
-fn refused(code: Code, reason: &str) -> Result<Outcome, (Code, String)> {
-    Err((code, reason.to_owned()))
+/// The call with which an agent resumes. Each has a new idempotency key, so it is never a retry.
+fn resumed_deletion(workspace: &str, approval_id: &str) -> RequireApprovalRequest {
+    with_key(&Uuid::new_v4().to_string(), naming(approval_id, delete_workspace(workspace)))
 }
 
 #[tokio::test]
-async fn an_agent_that_pauses_asks_once_and_executes_once() {
+async fn agent_that_pauses_asks_once_and_executes_once() {
+    let Fixture { backend, alice, viewer, .. } = Fixture::new().await;
+    let request = prepare_deletion(&backend, "w1").await;
+    assert_eq!(request.state(), ApprovalState::Pending);
+
+    // Resuming before the verdict is harmless.
+    backend.require_pending(resumed_deletion("w1", &request.id)).await;
+
+    // Preparing again finds the approval, and leaves it unused.
+    alice.approve(&request.id).await;
+    for _ in 0..2 {
+        let prepared = prepare_deletion(&backend, "w1").await;
+        assert_eq!(prepared.id, request.id);
+        assert_eq!(prepared.state(), ApprovalState::Approved);
+    }
+
+    // Only the first execution is allowed, and later ones don't ask the approvers again.
+    backend.require_approved(resumed_deletion("w1", &request.id)).await;
+    for _ in 0..2 {
+        let result = backend.ask(resumed_deletion("w1", &request.id)).await;
+        assert_error(result, Code::FailedPrecondition, "NOT_APPROVED");
+    }
+    assert_eq!(viewer.listed().await.len(), 1);
+}
+
+#[tokio::test]
+async fn named_approval_allows_no_other_operation_or_requester() {
     let Fixture { server, backend, alice, viewer, .. } = Fixture::new().await;
+    let other_backend = server.caller("backend-2").await;
+    let id = prepare_deletion(&backend, "w1").await.id;
+    alice.approve(&id).await;
 
-    let asked = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
-    assert_eq!(asked.state(), ApprovalState::Pending);
-    assert_eq!(resume_with(&backend, "w1", &asked.id).await, Ok(Outcome::Pending), "too early");
+    let other_workspace = backend.ask(resumed_deletion("w2", &id)).await;
+    let other_requester = other_backend.ask(resumed_deletion("w1", &id)).await;
 
-    alice.approve(&asked.id).await;
-    for _ in 0..2 {
-        let again = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
-        assert_eq!((again.state(), &again.id), (ApprovalState::Approved, &asked.id));
-    }
-    let other = resume_with(&backend, "w2", &asked.id).await;
-    assert_eq!(other, refused(Code::Aborted, "OPERATION_MISMATCH"));
-    let stranger = server.caller("backend-2").await;
-    let theirs = resume_with(&stranger, "w1", &asked.id).await;
-    assert_eq!(theirs, refused(Code::NotFound, "APPROVAL_NOT_FOUND"));
-
-    assert_eq!(resume_with(&backend, "w1", &asked.id).await, Ok(Outcome::Approved));
-    for _ in 0..2 {
-        let twice = resume_with(&backend, "w1", &asked.id).await;
-        assert_eq!(twice, refused(Code::FailedPrecondition, "NOT_APPROVED"));
-    }
-    let all = viewer.listed().await;
-    assert_eq!(all.len(), 1, "nobody was asked again");
+    assert_error(other_workspace, Code::Aborted, "OPERATION_MISMATCH");
+    assert_error(other_requester, Code::NotFound, "APPROVAL_NOT_FOUND");
+    assert_eq!(viewer.listed().await.len(), 1, "neither call creates a request");
+    backend.require_approved(resumed_deletion("w1", &id)).await;
 }
 
 #[tokio::test]
-async fn ask_only_call_reports_a_denial() {
+async fn preparing_and_resuming_both_report_a_denial() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let asked = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
-    alice.deny(&asked.id).await;
-    let again = ask(&backend, "w1", "delete_workspace").await.expect("the denial");
-    assert_eq!((again.state(), &again.id), (ApprovalState::Denied, &asked.id));
-    assert_eq!(resume_with(&backend, "w1", &asked.id).await, Ok(Outcome::Denied));
+    let id = prepare_deletion(&backend, "w1").await.id;
+
+    alice.deny(&id).await;
+
+    let prepared = prepare_deletion(&backend, "w1").await;
+    assert_eq!(prepared.id, id);
+    assert_eq!(prepared.state(), ApprovalState::Denied);
+    backend.require_denied(resumed_deletion("w1", &id)).await;
 }
 
 #[tokio::test]
-async fn asking_about_an_ungated_operation_records_nothing() {
+async fn preparing_an_ungated_operation_records_nothing() {
     let Fixture { backend, viewer, .. } = Fixture::new().await;
-    assert_eq!(ask(&backend, "w1", "unlisted").await, None);
-    let all = viewer.listed().await;
-    assert_eq!(all, []);
-    let later = backend.require("w1", "delete_workspace").await;
-    assert_eq!(outcome_and_state(&later), (Outcome::Pending, ApprovalState::Pending));
+
+    let prepared = prepare(&backend, "w1", "unlisted").await;
+
+    assert_eq!(prepared, None);
+    assert_eq!(viewer.listed().await, []);
+    let gated = backend.require_pending(delete_workspace("w1")).await;
+    assert_eq!(gated.state(), ApprovalState::Pending);
 }
 
-/// Otherwise the approval would stay unused, and permit the same once more after the next reload.
+/// Otherwise the approval would stay unused, and allow the operation again after the next reload.
 #[tokio::test]
 async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    let [used, open] = ["w1", "w2"].map(|workspace| ask(&backend, workspace, "delete_workspace"));
-    let used = used.await.expect("asked").id;
-    let open = open.await.expect("asked").id;
-    alice.approve(&used).await;
-    assert_eq!(resume_with(&backend, "w1", &used).await, Ok(Outcome::Approved));
-    let none = r#"
+    let consumed_id = prepare_deletion(&backend, "w1").await.id;
+    let pending_id = prepare_deletion(&backend, "w2").await.id;
+    alice.approve(&consumed_id).await;
+    backend.require_approved(resumed_deletion("w1", &consumed_id)).await;
+
+    let allow_all_deletions = r#"
         [[actions.delete_workspace.cases]]
         when = "true"
         allow = true
 "#;
-    server.reload(&(policy_text() + none), &tokens_text()).await;
+    server.reload(&(policy_text() + allow_all_deletions), &tokens_text()).await;
 
-    let ended = refused(Code::FailedPrecondition, "NOT_APPROVED");
-    assert_eq!(resume_with(&backend, "w1", &used).await, ended, "its response may have been lost");
-    assert_eq!(resume_with(&backend, "w2", &open).await, Ok(Outcome::Pending));
-    let other = resume_with(&backend, "w3", &open).await;
-    assert_eq!(other, refused(Code::Aborted, "OPERATION_MISMATCH"));
-    alice.approve(&open).await;
-    assert_eq!(resume_with(&backend, "w2", &open).await, Ok(Outcome::Approved));
-    assert_eq!(resume_with(&backend, "w2", &open).await, ended);
-    let unnamed = backend.require("w2", "delete_workspace").await;
-    assert_eq!(unnamed.outcome(), Outcome::NotRequired);
+    // The consumed approval stays consumed.
+    let result = backend.ask(resumed_deletion("w1", &consumed_id)).await;
+    assert_error(result, Code::FailedPrecondition, "NOT_APPROVED");
+
+    // The pending request still covers only its own operation, and still needs a verdict.
+    let result = backend.ask(resumed_deletion("w3", &pending_id)).await;
+    assert_error(result, Code::Aborted, "OPERATION_MISMATCH");
+    backend.require_pending(resumed_deletion("w2", &pending_id)).await;
+
+    // After the verdict, it works once.
+    alice.approve(&pending_id).await;
+    backend.require_approved(resumed_deletion("w2", &pending_id)).await;
+    let result = backend.ask(resumed_deletion("w2", &pending_id)).await;
+    assert_error(result, Code::FailedPrecondition, "NOT_APPROVED");
+
+    // Only a call that names no approval follows the new policy.
+    backend.require_not_gated(delete_workspace("w2")).await;
 }
 
 #[tokio::test]
 async fn used_key_is_not_replayed_for_another_approval() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let call = |id: &str| RequireApprovalRequest {
-        approval_id: id.to_owned(),
-        idempotency_key: "attempt".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
-    let first = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;
-    alice.approve(&first).await;
-    assert_eq!(backend.ask(call(&first)).await.unwrap().outcome(), Outcome::Approved);
-    let pending = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;
-    for other in [pending, uuid::Uuid::new_v4().to_string()] {
-        let reused = backend.ask(call(&other)).await.expect_err("another approval");
-        assert_eq!(refusal(&reused), (Code::Aborted, "IDEMPOTENCY_KEY_REUSED".to_owned()));
+    let call = with_key("execution-1", delete_workspace("w1"));
+    let consumed_id = prepare_deletion(&backend, "w1").await.id;
+    alice.approve(&consumed_id).await;
+    backend.require_approved(naming(&consumed_id, call.clone())).await;
+    let pending_id = prepare_deletion(&backend, "w1").await.id;
+    let unknown_id = Uuid::new_v4().to_string();
+
+    for other_id in [pending_id, unknown_id] {
+        let result = backend.ask(naming(&other_id, call.clone())).await;
+        assert_error(result, Code::Aborted, "IDEMPOTENCY_KEY_REUSED");
     }
-    let again = backend.ask(call(&first)).await.expect("its own");
-    assert!(again.replayed && again.outcome() == Outcome::Approved);
+
+    // The key still works with its own approval.
+    let retry = backend.ask(naming(&consumed_id, call)).await.unwrap();
+    assert_eq!(retry.outcome(), Outcome::Approved);
+    assert!(retry.replayed);
 }
 
 #[tokio::test]
 async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
     let Fixture { backend, .. } = Fixture::new().await;
-    let asked = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;
-    let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
-    let reason = "approvers read this once the call waits".to_owned();
-    let call = RequireApprovalRequest {
-        approval_id: asked.clone(),
-        wait,
-        reason,
-        ..request("w1", "delete_workspace")
-    };
-    let waiting = tokio::spawn({
-        let backend = backend.clone();
-        async move { backend.ask(call).await }
-    });
+    let id = prepare_deletion(&backend, "w1").await.id;
+    // The request shows the call's new reason once the call has joined it.
+    let call = with_reason("still needed", with_wait(60, naming(&id, delete_workspace("w1"))));
+    let waiting = backend.ask_in_background(call);
     eventually("the call has joined", async || {
-        !backend.get(&asked).await.unwrap().additional_reasons.is_empty()
+        !backend.get(&id).await.unwrap().additional_reasons.is_empty()
     })
     .await;
-    backend.withdraw(&asked).await.expect("withdrawn");
-    let ended = waiting.await.expect("no panic").expect_err("nothing to use");
-    assert_eq!(refusal(&ended), (Code::FailedPrecondition, "NOT_APPROVED".to_owned()));
+
+    backend.withdraw(&id).await.unwrap();
+
+    assert_error(waiting.await.unwrap(), Code::FailedPrecondition, "NOT_APPROVED");
 }
 
 #[tokio::test]
-async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stops() {
+async fn later_denial_or_stop_does_not_change_the_answer_for_a_closed_or_unknown_approval() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    let other = server.caller("backend-2").await;
-    let ask = async |caller: &Caller| id(&caller.require("w1", "delete_workspace").await);
-    let naming = async |caller: &Caller, named: &str| {
-        let call = request("w1", "delete_workspace");
-        let answer =
-            caller.ask(RequireApprovalRequest { approval_id: named.to_owned(), ..call }).await;
-        answer.map(|it| (it.outcome(), id(&it))).map_err(|it| refusal(&it).1)
-    };
-    let consumed = ask(&backend).await;
-    alice.approve(&consumed).await;
-    ask(&backend).await;
-    let open = ask(&backend).await;
-    let denied = ask(&other).await;
-    alice.deny(&denied).await;
-    let unknown = uuid::Uuid::now_v7().to_string();
-    let assert_closed_answers = async || {
-        assert_eq!(naming(&backend, &consumed).await, Err("NOT_APPROVED".to_owned()));
-        assert_eq!(naming(&backend, &unknown).await, Err("APPROVAL_NOT_FOUND".to_owned()));
-        for caller in [&backend, &other] {
-            assert_eq!(naming(caller, &denied).await, Ok((Outcome::Denied, denied.clone())));
+    let other_backend = server.caller("backend-2").await;
+    let call = delete_workspace("w1");
+    let consumed_id = backend.obtain_approval(&alice, call.clone()).await;
+    backend.require_approved(call.clone()).await;
+    let duplicate_id = backend.require_pending(call.clone()).await.id;
+    let denied_id = other_backend.require_pending(call.clone()).await.id;
+    let unknown_id = Uuid::now_v7().to_string();
+
+    let assert_answers_are_unchanged = async || {
+        let consumed = backend.ask(naming(&consumed_id, call.clone())).await;
+        assert_error(consumed, Code::FailedPrecondition, "NOT_APPROVED");
+        let unknown = backend.ask(naming(&unknown_id, call.clone())).await;
+        assert_error(unknown, Code::NotFound, "APPROVAL_NOT_FOUND");
+        for caller in [&backend, &other_backend] {
+            assert_eq!(caller.require_denied(naming(&denied_id, call.clone())).await.id, denied_id);
         }
     };
-    assert_closed_answers().await;
-    assert_eq!(naming(&backend, &open).await, Ok((Outcome::Denied, denied.clone())));
-    alice.stop("w1", "").await.expect("stopped");
-    assert_closed_answers().await;
+
+    alice.deny(&denied_id).await;
+    assert_answers_are_unchanged().await;
+    // In contrast, a request that was still pending gets the denial.
+    assert_eq!(backend.require_denied(naming(&duplicate_id, call.clone())).await.id, denied_id);
+
+    alice.stop("w1", "").await.unwrap();
+    assert_answers_are_unchanged().await;
 }

@@ -1,133 +1,151 @@
-//! Many calls at once, through two server processes on one database.
+//! Concurrent calls to two server processes that share a database. A race can go well by chance, so
+//! the tests repeat it in several workspaces.
 
 use approval_client::proto::{ApprovalState, Decision, Outcome, RequireApprovalResponse};
-use futures_util::future::join_all;
+use tonic::{Code, Status};
+use tonic_types::StatusExt;
 
 use crate::{
-    database::Database,
-    harness::{Caller, id, request},
-    server::{Process, ServerBuilder},
+    edit::Edit,
+    guarantees::support::{COUNT_APPROVALS, COUNT_EVENTS, TwoServers},
+    harness::{assert_error, id},
+    requests::{delete_workspace, for_person, mint_token},
+    server::policy_text,
 };
 
-const CALLS: usize = 200;
-const RUNS: usize = 8;
+const CONCURRENT_CALLS: usize = 200;
 
-struct TwoServers {
-    database: Database,
-    one: Process,
-    two: Process,
-}
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_calls_consume_an_approval_once() {
+    let servers = TwoServers::new().await;
+    let backend = servers.first.caller("backend").await;
+    let alice = servers.first.caller("alice").await;
 
-impl TwoServers {
-    async fn new() -> Self {
-        let database = Database::new().await;
-        let (one, two) = tokio::join!(
-            ServerBuilder::new(&database.url).spawn(),
-            ServerBuilder::new(&database.url).spawn()
-        );
-        Self { database, one, two }
-    }
+    for workspace in workspaces(8) {
+        let call = delete_workspace(&workspace);
+        let approval_id = backend.obtain_approval(&alice, call.clone()).await;
 
-    /// The same caller on each server.
-    async fn both(&self, subject: &str) -> [Caller; 2] {
-        [self.one.caller(subject).await, self.two.caller(subject).await]
-    }
+        let responses = servers.require_concurrently(vec![call; CONCURRENT_CALLS]).await;
 
-    /// Requires an approval for one operation in 200 calls at once, half to each server.
-    async fn storm(&self, workspace: &str) -> Vec<RequireApprovalResponse> {
-        let callers = self.both("backend").await;
-        let calls = (0..CALLS).map(|number| {
-            let caller = callers[number % 2].clone();
-            let ask = request(workspace, "delete_workspace");
-            tokio::spawn(async move { caller.ask(ask).await.expect("an answer of the gate's") })
-        });
-        join_all(calls).await.into_iter().map(|call| call.expect("no panic")).collect()
-    }
+        // Exactly one call is allowed.
+        assert_eq!(approval_ids(&responses, Outcome::Approved), [approval_id.as_str()]);
 
-    async fn pending_rows(&self, workspace: &str) -> i64 {
-        let query = format!(
-            "SELECT count(*) FROM approval_authority.approvals
-             WHERE workspace_id = '{workspace}' AND state = 'PENDING'"
-        );
-        self.database.count(&query).await
+        // All other calls are held, and share one new request.
+        let held = approval_ids(&responses, Outcome::Pending);
+        let new_request_id = only_pending_request(&servers, &workspace).await;
+        assert_ne!(new_request_id, approval_id);
+        assert_eq!(held, vec![new_request_id; CONCURRENT_CALLS - 1]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn concurrent_calls_create_one_request_and_consume_it_once() {
-    let two = TwoServers::new().await;
-    let [alice, _] = two.both("alice").await;
-    for run in 0..RUNS {
-        let workspace = format!("w{run}");
-        let answers = two.storm(&workspace).await;
-        let asked = id(&answers[0]);
-        assert!(answers.iter().all(|a| a.outcome() == Outcome::Pending && id(a) == asked));
-        assert_eq!(two.pending_rows(&workspace).await, 1, "run {run}");
+async fn concurrent_calls_create_one_request() {
+    let servers = TwoServers::new().await;
 
-        alice.approve(&asked).await;
-        let answers = two.storm(&workspace).await;
-        let through: Vec<_> = answers.iter().filter(|a| a.outcome() == Outcome::Approved).collect();
-        assert_eq!(through.len(), 1, "run {run}");
-        assert_eq!(id(through[0]), asked);
-        let held: Vec<_> = answers.iter().filter(|a| a.outcome() == Outcome::Pending).collect();
-        assert_eq!(held.len(), CALLS - 1, "run {run}");
-        assert!(held.iter().all(|a| id(a) == id(held[0]) && id(a) != asked), "run {run}");
-        assert_eq!(two.pending_rows(&workspace).await, 1, "run {run}");
+    for workspace in workspaces(8) {
+        let call = delete_workspace(&workspace);
+
+        let responses = servers.require_concurrently(vec![call; CONCURRENT_CALLS]).await;
+
+        let held = approval_ids(&responses, Outcome::Pending);
+        let request_id = only_pending_request(&servers, &workspace).await;
+        assert_eq!(held, vec![request_id; CONCURRENT_CALLS]);
     }
-    println!("{RUNS} runs of 2 x {CALLS} calls on two servers: one asked, one let through in each");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn only_one_of_two_concurrent_verdicts_counts() {
-    const RUNS: usize = 100;
-    let two = TwoServers::new().await;
-    let [backend, _] = two.both("backend").await;
-    let alice = two.one.caller("alice").await;
-    let bob = two.two.caller("bob").await;
-    let mut denied = 0;
-    for run in 0..RUNS {
-        let held = backend.require(&format!("w{run}"), "delete_workspace").await;
-        let asked = id(&held);
-        let (yes, no) = tokio::join!(
-            alice.decide(&asked, Decision::Approve),
-            bob.decide(&asked, Decision::Deny)
+async fn only_one_of_two_opposite_verdicts_counts() {
+    let servers = TwoServers::new().await;
+    let backend = servers.first.caller("backend").await;
+    let alice = servers.first.caller("alice").await;
+    let bob = servers.second.caller("bob").await;
+
+    for workspace in workspaces(100) {
+        let request_id = backend.require_pending(delete_workspace(&workspace)).await.id;
+
+        let (approve, deny) = tokio::join!(
+            alice.decide(&request_id, Decision::Approve),
+            bob.decide(&request_id, Decision::Deny),
         );
-        let settled = backend.state(&asked).await;
-        match (&yes, &no) {
-            (Ok(first), Err(late)) => {
-                assert_eq!(first.state(), settled);
-                assert!(late.message().ends_with("it is approved"), "{late:?}");
-            }
-            (Err(late), Ok(first)) => {
-                denied += 1;
-                assert_eq!(first.state(), settled);
-                assert!(late.message().ends_with("it is denied"), "{late:?}");
-            }
-            _ => panic!("run {run}: {yes:?} and {no:?}"),
-        }
-        let events =
-            format!("SELECT count(*) FROM approval_authority.events WHERE approval_id = '{asked}'");
-        assert_eq!(two.database.count(&events).await, 2, "asked and settled");
+
+        // One verdict decides the request, and the other approver is told how.
+        let final_state = backend.state(&request_id).await;
+        let (winner, loser, explanation) = match final_state {
+            ApprovalState::Approved => (approve, deny, "it is approved"),
+            ApprovalState::Denied => (deny, approve, "it is denied"),
+            other => panic!("the request is {other:?}"),
+        };
+        assert_eq!(winner.unwrap().state(), final_state);
+        let error = assert_error(loser, Code::FailedPrecondition, "NOT_PENDING");
+        assert!(error.message().ends_with(explanation), "{error:?}");
+
+        let count_events = format!("{COUNT_EVENTS} WHERE approval_id = '{request_id}'");
+        assert_eq!(servers.database.count(&count_events).await, 2, "the request and one verdict");
     }
-    println!(
-        "{RUNS} runs of two verdicts at once on two servers: {denied} denied, the rest approved"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quorum_is_counted_across_servers() {
-    const RUNS: usize = 50;
-    let two = TwoServers::new().await;
-    let [backend, _] = two.both("backend").await;
-    let alice = two.one.caller("alice").await;
-    let bob = two.two.caller("bob").await;
-    for run in 0..RUNS {
-        let asked = id(&backend.require(&format!("w{run}"), "org_token_mint").await);
-        let (a, b) = tokio::join!(alice.approve(&asked), bob.approve(&asked));
-        let mut states = [a.state(), b.state()];
+async fn concurrent_verdicts_both_count_towards_the_quorum() {
+    let servers = TwoServers::new().await;
+    let backend = servers.first.caller("backend").await;
+    let alice = servers.first.caller("alice").await;
+    let bob = servers.second.caller("bob").await;
+
+    for workspace in workspaces(50) {
+        let request_id = backend.require_pending(mint_token(&workspace)).await.id;
+
+        let (seen_by_alice, seen_by_bob) =
+            tokio::join!(alice.approve(&request_id), bob.approve(&request_id));
+
+        // Whichever verdict comes second completes the quorum of two.
+        let mut states = [seen_by_alice.state(), seen_by_bob.state()];
         states.sort_unstable();
-        assert_eq!(states, [ApprovalState::Pending, ApprovalState::Approved], "run {run}");
+        assert_eq!(states, [ApprovalState::Pending, ApprovalState::Approved]);
     }
-    println!("{RUNS} runs of a quorum of two given at once on two servers");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_requests_stop_exactly_at_max_pending() {
+    let servers = TwoServers::with_policy(&policy_text().set("defaults.max_pending", 5)).await;
+    let calls = (0..60).map(|n| for_person(&format!("agent-{n}"), delete_workspace("w1")));
+
+    let responses = servers.require_concurrently(calls).await;
+
+    let (accepted, refused): (Vec<_>, Vec<_>) = responses.into_iter().partition(Result::is_ok);
+    assert_eq!(approval_ids(&accepted, Outcome::Pending).len(), 5);
+    assert_eq!(servers.database.count(COUNT_APPROVALS).await, 5);
+
+    assert_eq!(refused.len(), 55);
+    for response in refused {
+        let error = assert_error(response, Code::ResourceExhausted, "TOO_MANY_PENDING");
+        assert_eq!(error.get_details_error_info().unwrap().metadata["limit"], "5");
+    }
+}
+
+fn workspaces(count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(|number| format!("w{number}"))
+}
+
+/// The approval's id in each response that has this outcome. Panics if any call failed.
+fn approval_ids(
+    responses: &[Result<RequireApprovalResponse, Status>],
+    outcome: Outcome,
+) -> Vec<String> {
+    responses
+        .iter()
+        .map(|response| response.as_ref().unwrap())
+        .filter(|response| response.outcome() == outcome)
+        .map(id)
+        .collect()
+}
+
+/// Asserts that the database has exactly one pending request in a workspace, and returns its id.
+async fn only_pending_request(servers: &TwoServers, workspace: &str) -> String {
+    let query = "SELECT id::text FROM approval_authority.approvals
+        WHERE workspace_id = $1 AND state = 'PENDING'";
+    let rows = servers.database.connect().await.query(query, &[&workspace]).await.unwrap();
+
+    assert_eq!(rows.len(), 1, "pending requests in {workspace}");
+    rows[0].get(0)
 }

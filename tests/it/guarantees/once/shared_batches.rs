@@ -12,10 +12,12 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
+use uuid::Uuid;
 
 use crate::{
+    guarantees::support::{COUNT_BATCHES, COUNT_EVENTS},
     server::ACTIONS,
-    service::{Service, call, call_under, principal, revocation, verdict},
+    service::{Service, call, call_under, principal, require, revocation, verdict},
 };
 
 /// Each command, with the state in which it leaves a pending request.
@@ -25,6 +27,7 @@ fn commands() -> [(Command, State); 8] {
     let approver = Actor { principal: principal("bob"), alias: None };
     let reporter = Actor { principal: requester.clone(), alias: None };
     let result = OperationResult::Succeeded;
+
     [
         (verdict(principal("bob"), Decision::Approve), State::Approved),
         (verdict(principal("bob"), Decision::Deny), State::Denied),
@@ -37,51 +40,73 @@ fn commands() -> [(Command, State); 8] {
     ]
 }
 
-/// On one thread, both wait before the batch begins.
 #[tokio::test]
-async fn call_shares_a_batch_with_each_command_on_its_approval() {
+async fn call_is_held_if_it_shares_a_batch_with_any_command_on_its_pending_request() {
     let service = Service::new().await;
-    let scenes = commands().into_iter().flat_map(|(command, state)| {
-        [(State::Pending, command.clone(), state), (State::Approved, command, State::Consumed)]
-    });
-    for (number, (before, command, after)) in scenes.enumerate() {
-        let scene = format!("{command:?} while {before:?}");
-        let namespace = Namespace::parse(format!("org-{number}")).unwrap();
-        let first = Require { namespace: namespace.clone(), ..call() };
-        let Ok(GateOutcome::Pending { approval, .. }) = service.require(first.clone()).await else {
-            panic!("not held")
-        };
-        // It has not seen the operation, so its call skips the lookup.
-        let executor = Executor::new(service.store.clone());
-        let run = |command| {
-            executor.command(&namespace, approval.id(), command, CommitPermissions::unchecked())
-        };
-        if before == State::Approved {
-            run(verdict(principal("bob"), Decision::Approve)).await.unwrap().or_fail().unwrap();
-        }
-        let head = service.store.log(&namespace).await.unwrap().head;
 
-        let second = Require { reason: Text::parse("another reason").unwrap(), ..first };
-        let never_cancelled = Default::default();
-        let reports = before == State::Approved && matches!(command, Command::Report { .. });
-        let (_, answer) = tokio::join!(
-            run(command),
-            executor.submit_call(second, CommitPermissions::unchecked(), &never_cancelled),
-        );
-        let outcome = answer.expect(&scene).or_fail().unwrap();
-        let is_allowed = matches!(outcome, GateOutcome::Approved { replayed: false, .. });
-        assert_eq!(is_allowed, before == State::Approved, "{scene}");
-        let stored = service.store.approval(&namespace, approval.id()).await.unwrap().unwrap();
-        assert_eq!((stored.state(), stored.status.result.is_some()), (after, reports), "{scene}");
-        let batches = format!(
-            "SELECT count(DISTINCT batch_id) FROM approval_authority.events
-            WHERE namespace = '{namespace}' AND revision > {head}"
-        );
-        assert_eq!(service.database.count(&batches).await, 1, "{scene}");
+    for (number, (command, expected_state)) in commands().into_iter().enumerate() {
+        let namespace = Namespace::parse(format!("org-{number}")).unwrap();
+        let id = service.hold(call_in(&namespace)).await;
+
+        let outcome = run_in_one_batch(&service, &namespace, id, command.clone()).await;
+
+        assert!(matches!(outcome, GateOutcome::Pending { .. }), "{command:?}: {outcome:?}");
+        let stored = service.store.approval(&namespace, id).await.unwrap().unwrap();
+        assert_eq!(stored.state(), expected_state, "{command:?}");
+        assert!(stored.status.result.is_none(), "{command:?}");
     }
 }
 
-/// The second batch can overtake a slow first one, so the commands succeed in either order.
+#[tokio::test]
+async fn call_is_allowed_if_it_shares_a_batch_with_any_command_on_its_approval() {
+    let service = Service::new().await;
+
+    for (number, (command, _)) in commands().into_iter().enumerate() {
+        let namespace = Namespace::parse(format!("org-{number}")).unwrap();
+        let id = service.hold(call_in(&namespace)).await;
+        let approve = verdict(principal("bob"), Decision::Approve);
+        service.command_in(&namespace, id, approve).await.unwrap();
+
+        let outcome = run_in_one_batch(&service, &namespace, id, command.clone()).await;
+
+        let is_allowed = matches!(outcome, GateOutcome::Approved { replayed: false, .. });
+        assert!(is_allowed, "{command:?}: {outcome:?}");
+        let stored = service.store.approval(&namespace, id).await.unwrap().unwrap();
+        assert_eq!(stored.state(), State::Consumed, "{command:?}");
+        let is_report = matches!(command, Command::Report { .. });
+        assert_eq!(stored.status.result.is_some(), is_report, "{command:?}");
+    }
+}
+
+fn call_in(namespace: &Namespace) -> Require {
+    Require { namespace: namespace.clone(), ..call() }
+}
+
+/// Runs a command together with a call for the same approval, and asserts that they share a batch.
+/// Returns the call's outcome.
+async fn run_in_one_batch(
+    service: &Service,
+    namespace: &Namespace,
+    id: Uuid,
+    command: Command,
+) -> GateOutcome {
+    // A new executor has not seen the operation, so the call skips the lookup.
+    let executor = Executor::new(service.store.clone());
+    let call = Require { reason: Text::parse("another reason").unwrap(), ..call_in(namespace) };
+    let head = service.store.log(namespace).await.unwrap().head;
+
+    // The test's runtime has one thread, so both are queued before the batch begins.
+    let (_, outcome) = tokio::join!(
+        executor.command(namespace, id, command, CommitPermissions::unchecked()),
+        require(&executor, call),
+    );
+
+    let count_new_batches =
+        format!("{COUNT_BATCHES} WHERE namespace = '{namespace}' AND revision > {head}");
+    assert_eq!(service.database.count(&count_new_batches).await, 1, "batches in {namespace}");
+    outcome.unwrap()
+}
+
 #[tokio::test]
 async fn two_commands_on_one_approval_never_share_a_batch() {
     let service = Service::new().await;
@@ -92,28 +117,26 @@ async fn two_commands_on_one_approval_never_share_a_batch() {
         service.command(id, verdict(principal("bob"), Decision::Approve)),
     );
 
+    // The second batch can overtake a slow first one, so the verdicts succeed in either order.
     let states = [alice.unwrap().state(), bob.unwrap().state()];
-    assert!(states.contains(&State::Pending) && states.contains(&State::Approved), "{states:?}");
-    let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events";
-    assert_eq!(service.database.count(batches).await, 3);
+    assert!(states.contains(&State::Pending), "{states:?}");
+    assert!(states.contains(&State::Approved), "{states:?}");
+    assert_eq!(service.database.count(COUNT_BATCHES).await, 3, "the request and each verdict");
 }
 
-/// The trigger skips the row, as if another transaction had changed its version.
 #[tokio::test]
-async fn version_conflict_fails_the_batch_and_is_named() {
+async fn version_conflict_fails_the_batch() {
     let service = Service::new().await;
-    let held = service.pending().await;
-    let skip = "CREATE FUNCTION public.skip() RETURNS trigger LANGUAGE plpgsql
+    let id = service.pending().await;
+    // The trigger skips the row, as if another transaction had changed its version.
+    let skip_updates = "CREATE FUNCTION public.skip() RETURNS trigger LANGUAGE plpgsql
             AS 'BEGIN RETURN NULL; END';
         CREATE TRIGGER skip BEFORE UPDATE ON approval_authority.approvals
             FOR EACH ROW EXECUTE FUNCTION public.skip()";
-    service.database.execute(skip).await;
+    service.database.execute(skip_updates).await;
 
-    let failure = service.decide(held, Decision::Approve).await.unwrap_err();
-    assert!(
-        matches!(&failure, Error::Internal(why) if why.contains("version conflict")),
-        "{failure}"
-    );
-    let events = "SELECT count(*) FROM approval_authority.events";
-    assert_eq!(service.database.count(events).await, 1);
+    let error = service.decide(id, Decision::Approve).await.unwrap_err();
+
+    assert!(matches!(&error, Error::Internal(why) if why.contains("version conflict")), "{error}");
+    assert_eq!(service.database.count(COUNT_EVENTS).await, 1, "only the request");
 }

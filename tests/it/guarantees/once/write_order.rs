@@ -1,5 +1,5 @@
-//! A write that followed COMMIT would succeed without the log's lock, and report no error. So this
-//! checks the order of the statements on the wire.
+//! A write that followed COMMIT would succeed without the log's lock, and report no error. So these
+//! tests check the order of the statements on the wire.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,7 @@ use crate::{
     service::{Service, call_under, principal},
 };
 
+/// The labels of the statements with which a batch writes.
 const WRITES: [&str; 8] = [
     "append_events",
     "update_approvals",
@@ -31,10 +32,13 @@ async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Serv
     let budget = recipe("Budgets").set("actions.refund.cases.0.budget.max_calls", 1);
     let refund = call_under(&budget, "refund", r#"{"amount":1,"currency":"EUR"}"#);
     let deploy = call_under(&recipe("Series"), "deploy", r#"{"service":"api","version":1}"#);
+
+    // The deployment starts a series, and the first refund uses up the budget.
     for call in [deploy, refund.clone()] {
         before_batch(service);
         service.require(call).await.unwrap();
     }
+
     // The second refund exceeds the budget, so its denial starts a budget block.
     before_batch(service);
     let id = service.hold(refund.clone()).await;
@@ -42,6 +46,8 @@ async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Serv
     service.executor.apply_deadlines(&Namespace::default_namespace(), id).await.unwrap();
     before_batch(service);
     service.decide(id, Decision::Deny).await.unwrap();
+
+    // Bob lifts the denial.
     before_batch(service);
     let approver = Actor { principal: principal("bob"), alias: None };
     let lift = Command::LiftDenial { approver, reason: Text::empty(), passkeys: Vec::new() };
@@ -56,6 +62,7 @@ async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Serv
     service.require(refund).await.unwrap();
 }
 
+/// Asserts that every kind of write ran, and only while its transaction held the lock.
 fn assert_writes_are_locked(relay: &Relay) {
     let mut seen = BTreeSet::new();
     for session in relay.statements() {
@@ -71,23 +78,29 @@ fn assert_writes_are_locked(relay: &Relay) {
             }
         }
     }
+
     assert_eq!(seen, WRITES.into());
 }
 
 #[tokio::test]
-async fn every_write_lies_between_the_lock_and_commit() {
+async fn every_write_runs_between_the_lock_and_commit() {
     let mut service = Service::new().await;
     let relay = Relay::to_database(&service.database.url).await;
     service.executor = Executor::new(store(&relay.url));
+
     write_everything(&mut service, |_| {}).await;
+
     assert_writes_are_locked(&relay);
 }
 
+/// A new connection must prepare its statements first, which could change their order.
 #[tokio::test]
-async fn every_write_lies_between_the_lock_and_commit_on_a_new_connection() {
+async fn every_write_runs_between_the_lock_and_commit_on_a_new_connection() {
     let mut service = Service::new().await;
     let relay = Relay::to_database(&service.database.url).await;
+
     write_everything(&mut service, |service| service.executor = Executor::new(store(&relay.url)))
         .await;
+
     assert_writes_are_locked(&relay);
 }

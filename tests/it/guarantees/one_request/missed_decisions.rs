@@ -22,13 +22,14 @@ const LONG_WAIT: Duration = Duration::from_secs(60);
 /// receives it.
 async fn wait(service: &Service, feed: &Feed, meanwhile: impl Future<Output = ()>) -> GateOutcome {
     let meanwhile = Cell::new(Some(meanwhile));
-    let ask = |_| async {
+    let ask_gate = |_| async {
         let outcome = service.require(call()).await;
         if let Some(meanwhile) = meanwhile.take() {
             meanwhile.await;
         }
         outcome.map(Some)
     };
+
     let Require { namespace, operation, consumes, .. } = &call();
     let waiting = WaitingCall {
         namespace,
@@ -36,48 +37,54 @@ async fn wait(service: &Service, feed: &Feed, meanwhile: impl Future<Output = ()
         consumes: *consumes,
         until: Instant::now() + LONG_WAIT,
     };
-    waiting.ask(feed, ask, future::pending()).await.unwrap().or_fail().unwrap()
+    waiting.ask(feed, ask_gate, future::pending()).await.unwrap().or_fail().unwrap()
 }
 
 #[tokio::test]
-async fn a_decision_before_the_first_response_ends_the_wait() {
+async fn decision_that_is_published_before_the_first_answer_ends_the_wait() {
     let service = Service::new().await;
     let id = service.pending().await;
-    let log = service.store.log(&Namespace::default_namespace()).await.expect("a log");
-    let mut subscription =
-        service.feed.subscribe(&Namespace::default_namespace(), log.end(), vec![Topic::All]);
-    let approve = async {
-        service.decide(id, Decision::Approve).await.expect("approved");
-        subscription.next().await.expect("the feed has published the verdict");
+    let namespace = Namespace::default_namespace();
+    let log = service.store.log(&namespace).await.unwrap();
+    let mut subscription = service.feed.subscribe(&namespace, log.end(), vec![Topic::All]);
+
+    let approve_and_publish = async {
+        service.decide(id, Decision::Approve).await.unwrap();
+        subscription.next().await.unwrap();
     };
-    let outcome = wait(&service, &service.feed, approve).await;
+    let outcome = wait(&service, &service.feed, approve_and_publish).await;
+
     assert!(matches!(outcome, GateOutcome::Approved { .. }), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn a_decision_before_the_feed_begins_ends_the_wait() {
+async fn decision_before_the_feeds_first_read_ends_the_wait() {
     let service = Service::new().await;
     let id = service.pending().await;
-    // A feed whose only connection is taken, so that its tailer cannot begin.
-    let config = StoreConfig::new(service.database.url.clone(), 1);
-    let store = Store::new(&config).expect("a store");
-    let taken = store.log_reader().await.expect("a connection");
+    // The test takes this feed's only connection, so that the feed cannot read yet.
+    let store = Store::new(&StoreConfig::new(service.database.url.clone(), 1)).unwrap();
+    let only_connection = store.log_reader().await.unwrap();
     let feed = Feed::new(store);
     tokio::spawn(feed.clone().run());
-    let approve = async {
-        service.decide(id, Decision::Approve).await.expect("approved");
-        drop(taken);
+
+    let approve_and_unblock_feed = async {
+        service.decide(id, Decision::Approve).await.unwrap();
+        drop(only_connection);
     };
-    let outcome = wait(&service, &feed, approve).await;
+    let outcome = wait(&service, &feed, approve_and_unblock_feed).await;
+
     assert!(matches!(outcome, GateOutcome::Approved { .. }), "{outcome:?}");
 }
 
-/// Its second question could arrive just after a denial or a withdrawal, and repeat the request.
+/// A call that is woken asks the gate again. Just after a denial or a withdrawal, that could create
+/// a second request.
 #[tokio::test]
 async fn first_read_of_a_log_does_not_wake_the_call_that_waited_for_it() {
     let service = Service::new().await;
     service.pending().await;
     let mut waiter = service.feed.wait_for(&Namespace::default_namespace(), &call().operation);
+
     waiter.ready().await;
+
     assert!(waiter.wake().now_or_never().is_none());
 }

@@ -1,16 +1,24 @@
 //! Calls that are repeated while nobody has decided.
 
-use crate::{fixture::Fixture, server::ServerBuilder};
+use approval_client::proto::Outcome;
+
+use crate::{
+    fixture::Fixture, guarantees::support::COUNT_EVENTS, requests::delete_workspace,
+    server::ServerBuilder,
+};
 
 #[tokio::test]
 async fn approvers_are_asked_once_however_often_a_call_is_repeated() {
-    let Fixture { database, server, .. } = Fixture::new().await;
-    let other = ServerBuilder::new(&database.url).start().await;
-    let callers = [server.caller("backend").await, other.caller("backend").await];
-    let first = callers[0].require("w1", "delete_workspace").await;
-    for caller in callers.iter().cycle().take(10) {
-        assert_eq!(caller.require("w1", "delete_workspace").await, first);
+    let Fixture { database, backend, .. } = Fixture::new().await;
+    let other_server = ServerBuilder::new(&database.url).start().await;
+    let backends = [backend, other_server.caller("backend").await];
+    let first_response = backends[0].ask(delete_workspace("w1")).await.unwrap();
+    assert_eq!(first_response.outcome(), Outcome::Pending);
+
+    for backend in backends.iter().cycle().take(10) {
+        assert_eq!(backend.ask(delete_workspace("w1")).await.unwrap(), first_response);
     }
-    // Notifications follow the events.
-    assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 1);
+
+    // Notifications follow the events, so one event means one notification.
+    assert_eq!(database.count(COUNT_EVENTS).await, 1);
 }

@@ -1,4 +1,4 @@
-//! Calls of RequireApproval that wait for a decision.
+//! Calls of `RequireApproval` that wait for a decision.
 
 use std::time::{Duration, Instant};
 
@@ -6,250 +6,259 @@ use approval_client::proto::{
     ApprovalState, Outcome, RequireApprovalRequest, RequireApprovalResponse,
 };
 use approval_service::server::Drained;
-use futures_util::future::join_all;
-use tokio::task::JoinHandle;
+use futures_util::future::{join_all, select_all};
+use tokio::{task::JoinHandle, time::timeout};
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
 use crate::{
+    database::Database,
     fixture::Fixture,
-    harness::{Caller, id, outcome_and_state, request},
+    guarantees::support::{COUNT_APPROVALS, COUNT_TRANSACTIONS},
+    harness::{Caller, assert_error, id},
+    requests::{delete_workspace, in_namespace, with_wait},
     server::ServerBuilder,
 };
 
-/// Longer than any of these tests: a call that returns later was not woken.
-const LONG_WAIT: Duration = Duration::from_secs(60);
+/// Longer than any of these tests.
+const WAIT_SECONDS: i64 = 60;
 
-fn waiting(workspace: &str, wait: Duration) -> RequireApprovalRequest {
-    let wait = prost_types::Duration::try_from(wait).expect("a duration");
-    RequireApprovalRequest { wait: Some(wait), ..request(workspace, "delete_workspace") }
+/// Half of the wait. A call that takes longer was not woken.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
+type WaitingCall = JoinHandle<Result<RequireApprovalResponse, Status>>;
+
+fn start_waiting(caller: &Caller, call: RequireApprovalRequest) -> WaitingCall {
+    caller.ask_in_background(with_wait(WAIT_SECONDS, call))
 }
 
-type Call = JoinHandle<Result<RequireApprovalResponse, Status>>;
-
-fn call(caller: &Caller, request: RequireApprovalRequest) -> Call {
-    let caller = caller.clone();
-    tokio::spawn(async move { caller.ask(request).await })
-}
-
-async fn answer(call: Call) -> RequireApprovalResponse {
-    let answer = tokio::time::timeout(LONG_WAIT / 2, call).await.expect("it was woken");
-    answer.expect("no panic").expect("an answer of the gate's")
+/// Asserts that a call returns with this outcome, long before its wait is over.
+async fn assert_woken(call: WaitingCall, outcome: Outcome) -> RequireApprovalResponse {
+    let result = timeout(WAKE_TIMEOUT, call).await.expect("the call should have been woken");
+    let response = result.unwrap().unwrap();
+    assert_eq!(response.outcome(), outcome);
+    response
 }
 
 #[tokio::test]
-async fn waiting_call_is_woken_by_a_decision_on_any_server() {
+async fn waiting_call_is_woken_by_an_approval_on_another_server() {
     let Fixture { database, backend, .. } = Fixture::new().await;
-    let other = ServerBuilder::new(&database.url).start().await;
-    let alice = other.caller("alice").await;
-    let approved = id(&backend.require("w1", "delete_workspace").await);
-    let denied = id(&backend.require("w2", "delete_workspace").await);
-    let one = waiting("w1", LONG_WAIT);
-    let two = waiting("w2", LONG_WAIT);
-    let one = call(&backend, one);
-    let two = call(&backend, two);
-    alice.approve(&approved).await;
-    alice.deny(&denied).await;
-    let one = answer(one).await;
-    assert_eq!(
-        (outcome_and_state(&one), id(&one)),
-        ((Outcome::Approved, ApprovalState::Consumed), approved)
-    );
-    let two = answer(two).await;
-    assert_eq!(
-        (outcome_and_state(&two), id(&two)),
-        ((Outcome::Denied, ApprovalState::Denied), denied)
-    );
-    assert!(two.retry_after.is_some());
+    let other_server = ServerBuilder::new(&database.url).start().await;
+    let alice = other_server.caller("alice").await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+    let call = start_waiting(&backend, delete_workspace("w1"));
+
+    alice.approve(&request_id).await;
+
+    let approval = assert_woken(call, Outcome::Approved).await.approval.unwrap();
+    assert_eq!(approval.id, request_id);
+    assert_eq!(approval.state(), ApprovalState::Consumed);
+}
+
+#[tokio::test]
+async fn waiting_call_is_woken_by_a_denial_on_another_server() {
+    let Fixture { database, backend, .. } = Fixture::new().await;
+    let other_server = ServerBuilder::new(&database.url).start().await;
+    let alice = other_server.caller("alice").await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+    let call = start_waiting(&backend, delete_workspace("w1"));
+
+    alice.deny(&request_id).await;
+
+    let response = assert_woken(call, Outcome::Denied).await;
+    assert!(response.retry_after.is_some());
+    let denial = response.approval.unwrap();
+    assert_eq!(denial.id, request_id);
+    assert_eq!(denial.state(), ApprovalState::Denied);
 }
 
 /// Each round has its own namespace, so the feed begins to follow it while the verdict arrives.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_verdict_between_the_request_and_the_wait_is_not_missed() {
-    const ROUNDS: usize = 60;
+async fn verdict_between_the_request_and_the_wait_is_not_missed() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let rounds = (0..ROUNDS).map(|round| {
-        let backend = backend.clone();
-        let alice = alice.clone();
-        async move {
-            let namespace = format!("round-{round}");
-            let ask = RequireApprovalRequest { namespace, ..waiting("w", LONG_WAIT) };
-            let held = RequireApprovalRequest { wait: None, ..ask.clone() };
-            let held = backend.ask(held).await.expect("held");
-            let verdict = approval_client::proto::DecideRequest {
-                namespace: ask.namespace.clone(),
-                approval_id: id(&held),
-                decision: approval_client::proto::Decision::Approve.into(),
-                ..Default::default()
-            };
-            let call = call(&backend, ask);
-            alice.approvals.clone().decide(verdict).await.expect("approved");
-            assert_eq!(answer(call).await.outcome(), Outcome::Approved, "round {round}");
-        }
+
+    let rounds = (0..60).map(async |round: usize| {
+        let namespace = format!("round-{round}");
+        let call = in_namespace(&namespace, delete_workspace("w1"));
+        let request_id = backend.require_pending(call.clone()).await.id;
+
+        let call = start_waiting(&backend, call);
+        alice.in_namespace(&namespace).approve(&request_id).await;
+
+        assert_woken(call, Outcome::Approved).await;
     });
     join_all(rounds).await;
 }
 
 #[tokio::test]
-async fn of_two_calls_that_wait_for_one_approval_one_consumes_it_and_the_other_requests_again() {
+async fn second_of_two_waiting_calls_needs_its_own_approval() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let first = id(&backend.require("w1", "delete_workspace").await);
-    let calls = [(); 2].map(|()| call(&backend, waiting("w1", LONG_WAIT)));
-    alice.approve(&first).await;
-    let [mut one, mut two] = calls;
-    let (through, held) = tokio::select! {
-        through = &mut one => (through, two),
-        through = &mut two => (through, one),
-    };
-    let through = through.expect("no panic").expect("let through");
-    assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, first.clone()));
-    let second = id(&backend.require("w1", "delete_workspace").await);
-    assert_ne!(second, first);
-    alice.approve(&second).await;
-    let held = answer(held).await;
-    assert_eq!((held.outcome(), id(&held)), (Outcome::Approved, second));
+    let first_id = backend.require_pending(delete_workspace("w1")).await.id;
+    let calls = [
+        start_waiting(&backend, delete_workspace("w1")),
+        start_waiting(&backend, delete_workspace("w1")),
+    ];
+
+    // One of the calls consumes the approval.
+    alice.approve(&first_id).await;
+    let (winner, _, mut still_waiting) = select_all(calls).await;
+    let winner = winner.unwrap().unwrap();
+    assert_eq!(winner.outcome(), Outcome::Approved);
+    assert_eq!(id(&winner), first_id);
+
+    // The other one waits for a new request.
+    let second_id = backend.require_pending(delete_workspace("w1")).await.id;
+    assert_ne!(second_id, first_id);
+    alice.approve(&second_id).await;
+    let response = assert_woken(still_waiting.remove(0), Outcome::Approved).await;
+    assert_eq!(id(&response), second_id);
 }
 
 #[tokio::test]
-async fn a_denial_of_the_same_operation_for_another_requester_ends_the_wait() {
+async fn denial_of_the_same_operation_for_another_requester_ends_the_wait() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    backend.require("w1", "delete_workspace").await;
-    let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
-    let call = call(&backend, waiting("w1", LONG_WAIT));
-    alice.deny(&others).await;
-    let refused = answer(call).await;
-    assert_eq!((refused.outcome(), id(&refused)), (Outcome::Denied, others));
+    let other_backend = server.caller("backend-2").await;
+    backend.require_pending(delete_workspace("w1")).await;
+    let others_id = other_backend.require_pending(delete_workspace("w1")).await.id;
+    let call = start_waiting(&backend, delete_workspace("w1"));
+
+    alice.deny(&others_id).await;
+
+    let response = assert_woken(call, Outcome::Denied).await;
+    assert_eq!(id(&response), others_id);
 }
 
-/// The call once created a new request at once, for an operation that its requester had just
+/// Regression: the call created a new request for the operation that its requester had just
 /// withdrawn.
 #[tokio::test]
-async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
+async fn withdrawal_ends_the_wait_and_creates_no_new_request() {
     let Fixture { database, server, backend, .. } = Fixture::new().await;
-    let asked = "SELECT count(*) FROM approval_authority.approvals";
-    let call = call(&backend, waiting("w1", LONG_WAIT));
-    database.until_count(asked, 1..).await;
-    let held = id(&backend.require("w1", "delete_workspace").await);
-    let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
-    // Another requester's request must not wake the call. If it asked again now, it could miss its
-    // own withdrawal.
-    server.caller("backend-2").await.withdraw(&others).await.expect("withdrawn");
-    backend.withdraw(&held).await.expect("withdrawn");
-    assert_eq!(closed_state(call).await, "WITHDRAWN");
-    assert_eq!(database.count(asked).await, 2);
+    let call = start_waiting(&backend, delete_workspace("w1"));
+    database.until_count(COUNT_APPROVALS, 1..).await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    // Another requester's withdrawal must not wake the call. If the call asked the gate again now,
+    // it could miss its own withdrawal.
+    let other_backend = server.caller("backend-2").await;
+    let others_id = other_backend.require_pending(delete_workspace("w1")).await.id;
+    other_backend.withdraw(&others_id).await.unwrap();
+    backend.withdraw(&request_id).await.unwrap();
+
+    let error = assert_error(call.await.unwrap(), Code::FailedPrecondition, "NOT_APPROVED");
+    assert_eq!(error.get_details_error_info().unwrap().metadata["state"], "WITHDRAWN");
+    assert_eq!(database.count(COUNT_APPROVALS).await, 2, "one for each requester");
 }
 
-/// The state in a call's `NOT_APPROVED` error, which makes clients raise `Closed`.
-async fn closed_state(call: Call) -> String {
-    let info = call.await.unwrap().unwrap_err().get_details_error_info().unwrap();
-    assert_eq!(info.reason, "NOT_APPROVED");
-    info.metadata["state"].clone()
+#[tokio::test]
+async fn call_without_a_decision_is_held_when_its_wait_is_over() {
+    let Fixture { backend, .. } = Fixture::new().await;
+    let wait = Duration::from_millis(300);
+    let call = RequireApprovalRequest { wait: wait.try_into().ok(), ..delete_workspace("w1") };
+
+    let start = Instant::now();
+    backend.require_pending(call).await;
+
+    assert!(start.elapsed() >= wait);
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn wait_ends_at_its_timeout_or_before_the_callers_deadline() {
+async fn wait_ends_before_the_callers_deadline() {
+    let Fixture { mut backend, .. } = Fixture::new().await;
+    let without_wait = backend.ask(delete_workspace("w1")).await.unwrap();
+    let mut call = Request::new(with_wait(WAIT_SECONDS, delete_workspace("w1")));
+    call.set_timeout(Duration::from_secs(3));
+
+    let response = backend.approvals.require_approval(call).await.unwrap().into_inner();
+
+    assert_eq!(response.outcome(), Outcome::Pending);
+    assert_eq!(response, without_wait);
+}
+
+#[tokio::test]
+async fn wait_that_is_negative_or_over_a_minute_is_refused() {
     let Fixture { backend, .. } = Fixture::new().await;
-    let began = Instant::now();
-    let short = backend.ask(waiting("w1", Duration::from_millis(300))).await.expect("held");
-    assert_eq!(short.outcome(), Outcome::Pending);
-    assert!(began.elapsed() >= Duration::from_millis(300), "it waited");
 
-    let mut hurried = Request::new(waiting("w1", LONG_WAIT));
-    hurried.set_timeout(Duration::from_secs(3));
-    let held = backend.approvals.clone().require_approval(hurried).await.expect("in time");
-    assert_eq!(held.into_inner(), short);
-
-    for wrong in [
-        prost_types::Duration { seconds: 61, nanos: 0 },
-        prost_types::Duration { seconds: -1, nanos: 0 },
-    ] {
-        let ask = RequireApprovalRequest { wait: Some(wrong), ..request("w1", "secret_write") };
-        let refused = backend.ask(ask).await.expect_err("out of bounds");
-        assert_eq!(refused.code(), Code::InvalidArgument);
+    for seconds in [-1, 61] {
+        let result = backend.ask(with_wait(seconds, delete_workspace("w1"))).await;
+        assert_error(result, Code::InvalidArgument, "FIELD_INVALID");
     }
 }
 
 #[tokio::test]
-async fn a_draining_server_ends_waiting_calls() {
+async fn draining_server_ends_waiting_calls() {
     let Fixture { database, server, backend, .. } = Fixture::new().await;
-    let calls: Vec<Call> =
-        (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG_WAIT))).collect();
-    let asked = "SELECT count(*) FROM approval_authority.approvals";
-    database.until_count(asked, 50..).await;
-    assert_eq!(server.drain().await, Drained::Completely);
+    let calls: Vec<_> =
+        (0..50).map(|n| start_waiting(&backend, delete_workspace(&format!("w{n}")))).collect();
+    database.until_count(COUNT_APPROVALS, 50..).await;
+
+    let drained = server.drain().await;
+
+    assert_eq!(drained, Drained::Completely);
     for call in calls {
-        assert_eq!(answer(call).await.outcome(), Outcome::Pending);
+        assert_woken(call, Outcome::Pending).await;
     }
 }
 
-/// While they wait, only background jobs and the feed use the database. The server is a process of
-/// its own, so that the test can measure its memory.
+/// While calls wait, only background jobs and the feed use the database.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn thousands_of_waiting_calls_do_not_use_the_database() {
-    const WAITERS: usize = 3_000;
-    const OPERATIONS: usize = 50;
-    // A connection takes 1,024 streams.
-    const CALLERS: usize = 12;
+    const WAITING_CALLS: usize = 3_000;
+    const WORKSPACES: usize = 50;
+    /// A connection takes 1,024 streams.
+    const CONNECTIONS: usize = 12;
     // In one namespace, each of the two principals may wait with an eighth of these calls.
-    let settings = ["CONNECTIONS", "CALLS", "CALLS_PER_PRINCIPAL"]
-        .map(|limit| (format!("LIMITS__{limit}"), "16000"));
-    let settings = settings.each_ref().map(|(key, value)| (key.as_str(), *value));
-    let Fixture { database, server, alice, .. } =
+    let settings = [
+        ("LIMITS__CONNECTIONS", "16000"),
+        ("LIMITS__CALLS", "16000"),
+        ("LIMITS__CALLS_PER_PRINCIPAL", "16000"),
+    ];
+    let Fixture { database, server, backend, alice, .. } =
         Fixture::spawn_with(|server| server.settings(&settings)).await;
-    let callers: Vec<Caller> =
-        join_all((0..CALLERS).map(|number| server.caller(["backend", "backend-2"][number % 2])))
-            .await;
-    let asked = join_all((0..OPERATIONS).map(|number| {
-        let caller = callers[0].clone();
-        async move { id(&caller.require(&format!("w{number}"), "delete_workspace").await) }
-    }))
-    .await;
-    let before = server.resident_kib();
-    let mut calls: Vec<Call> = Vec::with_capacity(WAITERS);
-    while calls.len() < WAITERS {
-        // More at once would wait too long for the database while other tests run.
-        for number in calls.len()..calls.len() + WAITERS / 20 {
-            let workspace = format!("w{}", number % OPERATIONS);
-            calls.push(call(&callers[number % CALLERS], waiting(&workspace, LONG_WAIT)));
-        }
-        // After the response to a later call on the same connection, the server has read the
-        // earlier ones.
-        for caller in &callers {
-            caller.require("w0", "delete_workspace").await;
-        }
-    }
-    let statements = "SELECT xact_commit + xact_rollback FROM pg_stat_database
-        WHERE datname = current_database()";
-    let mut busy = i64::MAX;
-    // The last calls may still be creating requests, so the quietest second counts.
-    for _ in 0..4 {
-        let earlier = database.count(statements).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        busy = busy.min(database.count(statements).await - earlier);
-    }
-    let sessions = "SELECT count(*) FROM pg_stat_activity
-        WHERE datname = current_database() AND pid <> pg_backend_pid()";
-    let sessions = database.count(sessions).await;
-    let cost = (server.resident_kib() - before) / WAITERS as i64;
-    assert!(calls.iter().all(|call| !call.is_finished()), "they wait");
-    println!(
-        "{WAITERS} waiters: {sessions} sessions, {busy} transactions a second, {cost} KiB each"
-    );
-    assert!(sessions <= 9, "{sessions} sessions: the pool and the one that listens");
-    assert!(busy < 50, "{busy} transactions a second");
+    let callers = (0..CONNECTIONS).map(|n| server.caller(["backend", "backend-2"][n % 2]));
+    let callers = join_all(callers).await;
+    let deletion = |number: usize| delete_workspace(&format!("w{}", number % WORKSPACES));
+    let requests = join_all((0..WORKSPACES).map(|n| backend.require_pending(deletion(n)))).await;
 
-    let decided = Instant::now();
-    alice.deny(&asked[0]).await;
-    let mut refused = 0;
+    // The calls start in groups, because more at once would wait too long on a busy machine.
+    let mut calls = Vec::new();
+    while calls.len() < WAITING_CALLS {
+        for number in calls.len()..calls.len() + WAITING_CALLS / 20 {
+            calls.push(start_waiting(&callers[number % CONNECTIONS], deletion(number)));
+        }
+        // The response to a later call on a connection shows that the server has read the others.
+        for caller in &callers {
+            caller.require_pending(deletion(0)).await;
+        }
+    }
+
+    let transactions = transactions_in_quietest_second(&database).await;
+    assert!(transactions < 50, "{transactions} transactions a second");
+    let count_sessions = "SELECT count(*) FROM pg_stat_activity
+        WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    let sessions = database.count(count_sessions).await;
+    assert!(sessions <= 9, "{sessions} sessions are more than the pool and the one that listens");
+    assert!(calls.iter().all(|call| !call.is_finished()));
+
+    // A denial still wakes all calls for its workspace.
+    alice.deny(&requests[0].id).await;
     for (number, call) in calls.into_iter().enumerate() {
-        if number % OPERATIONS == 0 {
-            assert_eq!(answer(call).await.outcome(), Outcome::Denied);
-            refused += 1;
+        if number % WORKSPACES == 0 {
+            assert_woken(call, Outcome::Denied).await;
         } else {
             call.abort();
         }
     }
-    println!("{refused} of them refused within {:?} of the verdict's call", decided.elapsed());
+}
+
+/// The last calls may still be creating requests, so this observes four seconds.
+async fn transactions_in_quietest_second(database: &Database) -> i64 {
+    let mut fewest = i64::MAX;
+    for _ in 0..4 {
+        let before = database.count(COUNT_TRANSACTIONS).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        fewest = fewest.min(database.count(COUNT_TRANSACTIONS).await - before);
+    }
+    fewest
 }
