@@ -75,7 +75,8 @@ async fn denial_neither_reads_nor_changes_the_context_and_reasons_of_a_duplicate
     assert!(matches!(reads.snapshot.whole(&duplicate.key()), Err(Error::Internal(_))));
     let part = &reads.snapshot.approvals[&duplicate.key()];
     let expected = PartialApproval::from(duplicate.clone());
-    assert_eq!((&part.request, &part.status), (&expected.request, &expected.status));
+    assert_eq!(part.request, expected.request);
+    assert_eq!(part.status, expected.status);
 
     service.decide(denied.id(), Decision::Deny).await.unwrap();
     let stored = service.store.approval(&duplicate.request.namespace, duplicate.id()).await;
@@ -89,6 +90,7 @@ async fn calls_that_name_one_approval_share_a_copy_of_it() {
     let service = Service::new().await;
     let large = pending(&service, large_call(0, "sam")).await;
     let naming = Require { consumes: Consumes::Only(large.id()), ..call() };
+
     // As copies, they would take 9 MB.
     let calls = jobs([&naming; 128]);
     let found = service.store.look_up(&calls).await.unwrap();
@@ -125,6 +127,7 @@ async fn lookup_and_batch_that_are_too_large_run_in_halves() {
     let calls: Vec<_> = (0..128).map(large_call_of_another_requester).collect();
     let ask_all = || join_all(calls.iter().map(|call| pending(&service, call.clone())));
     let requests = ask_all().await;
+
     let together = service.store.look_up(&jobs(&calls)).await;
     assert!(matches!(together, Err(StoreError::TooLarge)));
     assert_eq!(ask_all().await, requests);
@@ -144,6 +147,7 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
     let service = Service::new().await;
     let small = service.pending().await;
     let first = pending(&service, large_call(0, "sam")).await;
+
     // Each duplicate has a verdict of 8 KB, which its event must repeat.
     let duplicates = format!(
         "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
@@ -159,6 +163,7 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
         first.id()
     );
     service.database.execute(&duplicates).await;
+
     let keys = vec![first.key(), (Namespace::default_namespace(), small)];
     let two = Subjects { targets: keys.clone(), denied: keys, ..subjects() };
     let read = service.store.lock_and_read(&two, LockMode::Wait).await;
@@ -185,6 +190,7 @@ async fn calls_of_one_large_series_share_one_read() {
         call.terms.max_pending = 10_000;
         call
     };
+
     pending(&service, in_series(1, 0)).await;
     let fill = "INSERT INTO approval_authority.approvals
         SELECT copy.* FROM approval_authority.approvals AS a, generate_series(1, 9900) AS n,
@@ -212,11 +218,11 @@ async fn move_cancels_requests_that_are_too_large_together_in_halves() {
     let service = Service::new().await;
     let server = ServerBuilder::new(&service.database.url).start().await;
     let admin = server.caller("admin").await;
-    for (workspace, parent) in [("old", ""), ("new", ""), ("w1", "old")] {
-        admin.put_workspace(workspace, parent).await.unwrap();
-    }
+    admin.put_tree(&[("old", ""), ("new", ""), ("w1", "old")]).await;
     join_all((0..128).map(|number| pending(&service, large_call(number, "sam")))).await;
+
     admin.put_workspace("w1", "new").await.unwrap();
+
     let chunks_of_64 = "SELECT count(*) FROM (
         SELECT FROM approval_authority.events WHERE type = 'CANCELLED'
         GROUP BY batch_id HAVING count(*) = 64

@@ -1,12 +1,13 @@
 //! Lifting a denial never lets one person overrule another for their own request.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{ApprovalState, Decision, Eligibility};
+use approval_client::proto::{ApprovalState, Decision, Eligibility, RequireApprovalRequest};
 use approval_store::erase::NotErased;
+use tonic::Code;
 
 use crate::{
     fixture::Fixture,
-    harness::{Caller, id, refusal, request},
+    harness::{Caller, assert_error, request},
     requests::for_person,
     server::policy_text,
 };
@@ -19,9 +20,13 @@ deny_cooldown = '3d'
 pending_ttl = '9d'
 "#;
 
+fn wipe_for(person: &str) -> RequireApprovalRequest {
+    for_person(person, request("w1", "wipe"))
+}
+
+/// Returns the id of a person's pending request.
 async fn ask_for(backend: &Caller, person: &str) -> String {
-    let call = for_person(person, request("w1", "wipe"));
-    id(&backend.ask(call).await.unwrap())
+    backend.require_pending(wipe_for(person)).await.id
 }
 
 #[tokio::test]
@@ -34,12 +39,12 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     alice.deny(&sams).await;
     alice.deny(&duplicate).await;
     carol.lift(&sams).await.unwrap();
-    let late = alice.decide(&duplicate, Decision::Deny).await.unwrap_err();
-    assert_eq!(refusal(&late).1, "NOT_PENDING");
+    let result = alice.decide(&duplicate, Decision::Deny).await;
+    assert_error(result, Code::FailedPrecondition, "NOT_PENDING");
 
     // Neither a run nor a newer denial of her own hides that Carol lifted Alice's denial.
     carol.approve(&ask_for(&backend, "sam").await).await;
-    ask_for(&backend, "sam").await;
+    backend.require_approved(wipe_for("sam")).await;
     database.move_clock("2 days").await;
     let own = ask_for(&backend, "carol").await;
     carol.deny(&own).await;
@@ -55,8 +60,8 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     let own = ask_for(&backend, "carol").await;
     let view = carol.get(&own).await.unwrap().reader_view.unwrap();
     assert_eq!(view.approve(), Eligibility::LiftedByCaller);
-    let barred = carol.decide(&own, Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&barred).1, "SELF_APPROVAL");
+    let result = carol.decide(&own, Decision::Approve).await;
+    let barred = assert_error(result, Code::PermissionDenied, "SELF_APPROVAL");
     assert!(barred.message().contains("you lifted"), "{barred:?}");
     bob.approve(&ask_for(&backend, "bob").await).await;
 
@@ -70,8 +75,10 @@ async fn lone_approver_lifts_their_own_denial_and_approves() {
     let Fixture { backend, alice, .. } = Fixture::with_policy(&(policy_text() + WIPE)).await;
     let denied = ask_for(&backend, "alice").await;
     alice.deny(&denied).await;
+
     alice.lift(&denied).await.unwrap();
     let approved = alice.approve(&ask_for(&backend, "alice").await).await;
+
     assert_eq!(approved.state(), ApprovalState::Approved);
 }
 
@@ -82,9 +89,10 @@ async fn denial_can_be_lifted_again_after_the_clock_steps_back() {
     let carol = server.caller("carol").await;
     let denied = ask_for(&backend, "sam").await;
     alice.deny(&denied).await;
+
     for (lifter, clock) in [(&carol, "3 hours"), (&carol, "2 hours"), (&bob, "1 hour")] {
         database.move_clock(clock).await;
-        assert_eq!(ask_for(&backend, "sam").await, denied, "the denial applies");
+        assert_eq!(backend.require_denied(wipe_for("sam")).await.id, denied);
         lifter.lift(&denied).await.unwrap();
     }
 

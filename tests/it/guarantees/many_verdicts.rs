@@ -24,7 +24,7 @@ use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{TestServer, id, refusal, request},
+    harness::{TestServer, assert_error, request},
     poll::eventually,
     server::{ServerBuilder, bare_server, policy_text, tokens_text},
     service::principal,
@@ -52,7 +52,7 @@ async fn approved_twice_by_nine(
     server: &TestServer,
     workspace: &str,
 ) -> String {
-    let held = id(&server.caller("backend").await.require(workspace, "launch").await);
+    let held = server.caller("backend").await.require_pending_id(workspace, "launch").await;
     let executor = Executor::new(database.store());
     for member in 0..9 {
         approve(&executor, &held, &format!("tokens:member{member}"), member).await;
@@ -103,9 +103,11 @@ fn largest_approval_is_small() {
         passkeys: Vec::new(),
         signature: None,
     }));
+
     let policy = approval_policy::file::parse(&policy_text()).unwrap();
     let message = convert::approval(&largest, &Default::default(), &policy).unwrap();
     let stored = serde_json::to_vec(&largest.status.verdicts).unwrap().len();
+
     let kilobytes = [message.encoded_len(), stored].map(|bytes| bytes.div_ceil(10_000) * 10);
     assert_eq!(kilobytes, [190, 210], "docs/reference/limits.md has these figures");
 }
@@ -128,7 +130,8 @@ async fn approval_is_refused_until_it_can_help_and_the_view_predicts_that() {
         principals = ['tokens:dana', 'tokens:dana-2']\n";
     let builder = ServerBuilder::new(&database.url).tokens(&tokens);
     let server = builder.policy(&(policy_text() + rules)).start().await;
-    let held = id(&server.caller("backend").await.require("w1", "refund").await);
+    let held = server.caller("backend").await.require_pending_id("w1", "refund").await;
+
     for (subject, expected, verdicts) in [
         ("alice", Eligibility::GroupRequired, 0),
         ("dana", Eligibility::Allowed, 1),
@@ -138,14 +141,18 @@ async fn approval_is_refused_until_it_can_help_and_the_view_predicts_that() {
     ] {
         let approver = server.caller(subject).await;
         let view = approver.get(&held).await.unwrap().reader_view.unwrap();
-        assert_eq!((view.approve(), view.deny()), (expected, Eligibility::Allowed), "{subject}");
+        assert_eq!(view.approve(), expected, "{subject}");
+        assert_eq!(view.deny(), Eligibility::Allowed, "{subject}");
+
         let decided = approver.decide(&held, Decision::Approve).await;
         if expected == Eligibility::GroupRequired {
-            let refused = refusal(&decided.unwrap_err());
-            assert_eq!(refused, (Code::FailedPrecondition, "GROUP_REQUIRED".to_owned()));
+            assert_error(decided, Code::FailedPrecondition, "GROUP_REQUIRED");
+        } else {
+            decided.unwrap();
         }
         assert_eq!(approver.get(&held).await.unwrap().verdicts.len(), verdicts, "{subject}");
     }
+
     let approval = server.caller("viewer").await.get(&held).await.unwrap();
     assert_eq!(approval.state(), ApprovalState::Approved);
 }
@@ -226,6 +233,7 @@ async fn call_waits_for_a_request_with_the_most_verdicts() {
         reason: "still waiting".to_owned(),
         ..request("w1", "launch")
     };
+
     let approve_last = async {
         eventually("the call has joined", async || {
             !backend.get(&held).await.unwrap().additional_reasons.is_empty()
@@ -234,5 +242,6 @@ async fn call_waits_for_a_request_with_the_most_verdicts() {
         approve(&Executor::new(database.store()), &held, "tokens:last", 0).await;
     };
     let (answer, ()) = tokio::join!(backend.ask(waiting), approve_last);
+
     assert_eq!(answer.unwrap().outcome(), Outcome::Approved);
 }

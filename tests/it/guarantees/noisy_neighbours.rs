@@ -35,7 +35,7 @@ async fn unreadable_approval_fails_only_its_own_calls() {
     let service = Service::new().await;
     let neighbour = Require { namespace: Namespace::parse("acme").unwrap(), ..call() };
     service.pending().await;
-    service.require(neighbour.clone()).await.unwrap();
+    service.hold(neighbour.clone()).await;
     let damage = "SET session_replication_role = replica;
         UPDATE approval_authority.approvals SET verdicts = '[1]' WHERE namespace = 'default'";
     service.database.execute(damage).await;
@@ -55,10 +55,12 @@ async fn unreadable_approval_fails_only_its_own_calls() {
 async fn denial_overtakes_queued_calls() {
     let service = Service::new().await;
     let held = service.pending().await;
+
     let calls = join_all((0..640).map(|workspace| service.require(call_in(workspace))));
     let (answers, denied) =
         tokio::join!(biased; unconstrained(calls), service.decide(held, Decision::Deny));
-    assert!(denied.is_ok() && answers.iter().all(Result::is_ok));
+    denied.unwrap();
+    assert!(answers.iter().all(Result::is_ok));
 
     let earlier_calls = "SELECT count(*) FROM approval_authority.events
         WHERE workspace_id <> 'w1'
@@ -72,6 +74,7 @@ async fn denial_overtakes_queued_calls() {
 async fn refused_revocations_cannot_starve_a_verdict() {
     let service = Service::new().await;
     let held = service.pending().await;
+
     let refused = Cell::new(0);
     let revokers = join_all((0..8).map(|_| async {
         while refused.get() < 100 && service.command(held, revocation("backend")).await.is_err() {
@@ -83,5 +86,6 @@ async fn refused_revocations_cannot_starve_a_verdict() {
         _ = revokers => {}
         approved = service.decide(held, Decision::Approve) => drop(approved.unwrap()),
     }
+
     assert!(refused.get() <= 2 * 8, "the verdict waited for {refused:?} revocations");
 }

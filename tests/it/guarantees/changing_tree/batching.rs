@@ -74,21 +74,22 @@ async fn stop_overtakes_the_backlog_which_holds_one_connection() {
     let owner = database.connect().await;
     owner.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
     let ids: Vec<String> = (0..40).map(|n| format!("new{n}")).collect();
+
     let backlog = async {
         database.until_a_lock_is_waited_for().await;
         let puts = join_all(ids.iter().map(|id| admin.put_workspace(id, "tree")));
         let unlock = async {
             database.until_waiting_for_locks(2).await;
-            let mut elsewhere = request("w1", DELETE);
-            elsewhere.namespace = "acme".to_owned();
-            tenant.backend.ask(elsewhere).await.unwrap();
+            tenant.backend.in_namespace("acme").require_pending(request("w1", DELETE)).await;
             assert_eq!(database.waiting_for_locks().await, 2, "the first change and the stop");
             owner.batch_execute("COMMIT").await.unwrap();
         };
         let (puts, stopped, ()) = tokio::join!(puts, alice.stop("tree", ""), unlock);
-        assert!(stopped.is_ok() && puts.iter().all(Result::is_ok), "{stopped:?} {puts:?}");
+        stopped.unwrap();
+        assert!(puts.iter().all(Result::is_ok), "{puts:?}");
     };
     tokio::join!(admin.put_workspace("first", "tree"), backlog).0.unwrap();
+
     let after_stop = "SELECT count(*) FROM approval_authority.events WHERE workspace_id LIKE 'new%'
         AND revision > (SELECT revision FROM approval_authority.events WHERE type = 'STOPPED')";
     assert_eq!(database.count(after_stop).await, 40);
@@ -100,6 +101,7 @@ async fn queued_change_of_a_removed_admin_has_no_effect() {
     let carol = tenant.server.caller("carol").await;
     let owner = tenant.database.connect().await;
     owner.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
+
     let reload = async {
         tenant.database.until_a_lock_is_waited_for().await;
         tenant.server.reload(&policy_text(), &crate::server::tokens_text()).await;
@@ -110,7 +112,8 @@ async fn queued_change_of_a_removed_admin_has_no_effect() {
         tenant.admin.put_workspace("new", "other"),
         reload
     );
-    assert_reason(removed, "ROLE_MISSING");
+
+    assert_error(removed, Code::PermissionDenied, "ROLE_MISSING");
     kept.unwrap();
     assert_eq!(transactions(&tenant.database, "WORKSPACE_MOVED").await, 0);
 }
@@ -120,8 +123,10 @@ async fn change_that_the_database_refuses_fails_no_other() {
     let database = Database::new().await;
     let refuse = "ALTER TABLE approval_authority.workspaces ADD CHECK (id <> 'bad')";
     database.execute(refuse).await;
+
     let changes = vec![put("a", ""), put("bad", "a"), put("b", "a")];
     let results = submit_all(&Executor::new(database.store()), changes).await;
+
     assert!(matches!(results[..], [Ok(_), Err(_), Ok(_)]), "{results:?}");
 }
 
@@ -131,6 +136,7 @@ async fn no_result_is_certain_after_an_unconfirmed_commit() {
     let proxy = Relay::to_database(&database.url).await;
     let executor = Executor::new(database::store(&proxy.url));
     submit(&executor, put("a", ""), Scope::All).await.unwrap();
+
     // The second change closes a cycle only if the first has taken effect.
     let changes = vec![put("b", "a"), put("a", "b")];
     proxy.each(|| CommitAction::AnswerLost);
@@ -159,28 +165,30 @@ async fn change_queues_for_its_log_beside_two_slow_imports() {
             submit_in(namespace, put(id, "")).await.unwrap();
         }
     }
+
     // The imports get their logs at once, and only their writes are slow.
     let owner = database.connect().await;
     let locks = "BEGIN;
         SELECT FROM approval_authority.workspaces WHERE namespace <> 'busy' FOR UPDATE;
         SELECT FROM approval_authority.log_locks WHERE namespace = 'busy' FOR UPDATE";
     owner.batch_execute(locks).await.unwrap();
-    let until_waiting = async |count| {
-        database.until_waiting_for_locks(count).await;
-    };
+
     let (acme, globex, busy, ()) = tokio::join!(
         submit_in("acme", put("w1", "root")),
         submit_in("globex", put("w1", "root")),
         async {
-            until_waiting(2).await;
+            database.until_waiting_for_locks(2).await;
             submit_in("busy", put("w1", "root")).await
         },
         async {
-            until_waiting(3).await;
+            database.until_waiting_for_locks(3).await;
             owner.batch_execute("ROLLBACK").await.unwrap();
         },
     );
-    assert!(acme.is_ok() && globex.is_ok() && busy.is_ok(), "{acme:?} {globex:?} {busy:?}");
+
+    acme.unwrap();
+    globex.unwrap();
+    busy.unwrap();
 }
 
 fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
@@ -202,17 +210,20 @@ fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
 /// A transaction reads only a part of the tree, and only once. The rules must still decide as they
 /// do for one change after another on the whole tree.
 #[tokio::test]
-async fn storm_of_changes_has_the_results_of_running_them_in_order() {
+async fn random_concurrent_changes_have_the_results_of_running_them_in_order() {
     let Fixture { database, backend, .. } = Fixture::new().await;
     let executor = Executor::new(database.store());
     let mut rng = seeded_rng();
     let ids: Vec<WorkspaceId> = (0..16).map(|n| workspace(&format!("w{n}"))).collect();
     let mut tree = Tree::default();
+
     for _ in 0..30 {
-        let asked = join_all(ids.iter().map(|id| backend.ask(request(id.as_str(), DELETE)))).await;
+        let responses =
+            join_all(ids.iter().map(|id| backend.ask(request(id.as_str(), DELETE)))).await;
         let mut open = ids.clone();
         open.retain(|id| !tree.node(id).is_deleted);
-        assert_eq!(asked.iter().flatten().count(), open.len(), "{asked:?}");
+        let held = responses.iter().flatten().filter(|it| it.outcome() == proto::Outcome::Pending);
+        assert_eq!(held.count(), open.len(), "{responses:?}");
 
         let size = rng.u64(1..14);
         let changes: Vec<_> = (0..size).map(|_| random_change(&mut rng, &ids)).collect();
@@ -228,6 +239,7 @@ async fn storm_of_changes_has_the_results_of_running_them_in_order() {
             let without_time = |node: Node| Node { replay_cutoff: None, ..node };
             assert_eq!(result.map(without_time), expected.map(without_time), "{change:?}");
         }
+
         let pending = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'";
         assert_eq!(database.count(pending).await, open.len() as i64, "{changes:?}");
     }

@@ -8,13 +8,14 @@ async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, lead, .. } = &tenant;
     let approval_id = tenant.approved("w1", DELETE).await;
-    assert_eq!(backend.require("w1", DELETE).await.outcome(), Outcome::Approved);
+    backend.require_approved(request("w1", DELETE)).await;
     admin.delete_workspace("w1", false).await.unwrap();
     admin.delete_workspace("w1", false).await.expect("a retry succeeds");
 
     lead.get(&approval_id).await.unwrap();
     assert_eq!(lead.listed().await.len(), 1);
     backend.report(&approval_id, proto::OperationResult::Succeeded, "").await.unwrap();
+
     let mut stream = lead.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     for expected in [
         EventType::WorkspaceCreated,
@@ -28,6 +29,7 @@ async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
     ] {
         assert_eq!(next_event(&mut stream).await.r#type(), expected);
     }
+
     for (caller, count) in [(lead, 1), (admin, 3)] {
         let listed = caller
             .workspaces
@@ -41,13 +43,17 @@ async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
 #[tokio::test]
 async fn deleted_workspace_takes_no_requests_budget_uses_or_children() {
     let Tenant { admin, backend, server, .. } = Tenant::new().await;
+
     for workspace in ["w1", "never-registered"] {
         admin.delete_workspace(workspace, false).await.unwrap();
         for action in [DELETE, "refund"] {
-            assert_reason(backend.ask(request(workspace, action)).await, "WORKSPACE_DELETED");
+            let result = backend.ask(request(workspace, action)).await;
+            assert_error(result, Code::FailedPrecondition, "WORKSPACE_DELETED");
         }
-        assert_reason(admin.put_workspace("child", workspace).await, "WORKSPACE_DELETED");
+        let result = admin.put_workspace("child", workspace).await;
+        assert_error(result, Code::FailedPrecondition, "WORKSPACE_DELETED");
     }
+
     let script = Person::of("backend", server.address);
     assert_eq!(script.runs(&["require", "w1", DELETE]).await.code, Some(5));
 }
@@ -57,12 +63,8 @@ async fn revived_workspace_keeps_its_denials_but_no_approval_or_key() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, lead, .. } = &tenant;
     let unused = tenant.approved("w1", "deploy").await;
-    lead.deny(&id(&backend.require("w1", "secret_write").await)).await;
-    tenant.approved("w1", DELETE).await;
-    let attempts = [DELETE, "refund"].map(keyed_call);
-    for attempt in &attempts {
-        backend.ask(attempt.clone()).await.unwrap();
-    }
+    lead.deny(&backend.require_pending_id("w1", "secret_write").await).await;
+    let attempts = run_keyed_calls(&tenant).await;
 
     admin.delete_workspace("w1", false).await.unwrap();
     assert_eq!(tenant.cause(&unused).await, Some(CancellationCause::WorkspaceDeleted));
@@ -71,38 +73,42 @@ async fn revived_workspace_keeps_its_denials_but_no_approval_or_key() {
     }
 
     admin.put_workspace("w1", "tree").await.unwrap();
-    assert_eq!(backend.require("w1", "deploy").await.outcome(), Outcome::Pending);
-    assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Denied);
+    backend.require_pending(request("w1", "deploy")).await;
+    backend.require_denied(request("w1", "secret_write")).await;
     for attempt in &attempts {
-        assert_reason(backend.ask(attempt.clone()).await, "IDEMPOTENCY_KEY_SPENT");
+        assert_error(backend.ask(attempt.clone()).await, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
     }
+
     admin.delete_workspace("w1", false).await.unwrap();
-    assert_reason(backend.ask(keyed_call(DELETE)).await, "IDEMPOTENCY_KEY_SPENT");
+    assert_error(backend.ask(keyed_call(DELETE)).await, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
 }
 
 #[tokio::test]
 async fn subtree_is_deleted_only_with_force() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, .. } = &tenant;
-    assert_reason(admin.delete_workspace("tree", false).await, "WORKSPACE_HAS_CHILDREN");
+    let result = admin.delete_workspace("tree", false).await;
+    assert_error(result, Code::FailedPrecondition, "WORKSPACE_HAS_CHILDREN");
 
     // More than the store cancels in one chunk.
     let requests = (0..140).map(|n| {
-        backend.ask(crate::harness::request_with(
+        backend.require_pending(crate::harness::request_with(
             ["tree", "w1"][n % 2],
             DELETE,
             serde_json::json!({ "n": n }),
         ))
     });
-    futures_util::future::try_join_all(requests).await.unwrap();
-    let outside = id(&backend.require("other", DELETE).await);
+    futures_util::future::join_all(requests).await;
+    let outside = backend.require_pending_id("other", DELETE).await;
+
     admin.delete_workspace("tree", true).await.unwrap();
     let cancelled = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CANCELLED'";
     assert_eq!(tenant.database.count(cancelled).await, 140);
     assert_eq!(tenant.cause(&outside).await, None);
 
     admin.put_workspace("tree", "root").await.unwrap();
-    assert_reason(backend.ask(request("w1", DELETE)).await, "WORKSPACE_DELETED");
+    let result = backend.ask(request("w1", DELETE)).await;
+    assert_error(result, Code::FailedPrecondition, "WORKSPACE_DELETED");
     admin.delete_workspace("tree", false).await.expect("its child is deleted already");
 }
 
@@ -118,13 +124,15 @@ async fn retention_removes_a_tombstone_once_nothing_refers_to_it() {
         while store.prune_workspaces().await.unwrap() > 0 {}
         database.count("SELECT count(*) FROM approval_authority.workspaces WHERE is_deleted").await
     };
+
     let approval_id = tenant.approved("w1", DELETE).await;
-    backend.require("w1", DELETE).await;
+    backend.require_approved(request("w1", DELETE)).await;
     admin.delete_workspace("root", true).await.unwrap();
     assert_eq!(tombstones_after("50 days").await, 4);
 
     backend.report(&approval_id, proto::OperationResult::Succeeded, "").await.unwrap();
     assert_eq!(tombstones_after("100 days").await, 3, "the report keeps w1 and its ancestors");
+
     let stop_id = lead.stop("tree", "").await.unwrap();
     assert_eq!(tombstones_after("200 days").await, 2, "the stop keeps tree and its parent");
     lead.resume(&stop_id).await.unwrap();

@@ -7,14 +7,15 @@ use crate::requests::for_person;
 async fn stop_refuses_no_deletion_and_keeps_the_tombstone() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, alice, .. } = &tenant;
-    let second = tenant.approved("w1", DELETE).await;
+    let approval_id = tenant.approved("w1", DELETE).await;
     alice.stop("tree", "agent-7").await.unwrap();
+
     admin.delete_workspace("w1", false).await.unwrap();
-    assert_eq!(tenant.cause(&second).await, Some(CancellationCause::WorkspaceDeleted));
+    assert_eq!(tenant.cause(&approval_id).await, Some(CancellationCause::WorkspaceDeleted));
 
     admin.put_workspace("w1", "other").await.unwrap();
     let by_agent = for_person("agent-7", request("w1", DELETE));
-    assert_reason(backend.ask(by_agent).await, "STOPPED");
+    assert_error(backend.ask(by_agent).await, Code::FailedPrecondition, "STOPPED");
     admin.delete_workspace("root", true).await.expect("a stopped descendant is deleted too");
 }
 
@@ -22,7 +23,7 @@ async fn stop_refuses_no_deletion_and_keeps_the_tombstone() {
 async fn revival_under_another_parent_is_a_move_and_a_creation() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, alice, .. } = &tenant;
-    backend.ask(keyed_call("refund")).await.unwrap();
+    backend.require_not_gated(keyed_call("refund")).await;
     admin.delete_workspace("tree", true).await.unwrap();
     let mut stream = new_events(alice).await;
 
@@ -30,8 +31,8 @@ async fn revival_under_another_parent_is_a_move_and_a_creation() {
     for expected in [EventType::WorkspaceMoved, EventType::WorkspaceCreated] {
         assert_eq!(next_event(&mut stream).await.r#type(), expected);
     }
-    assert_eq!(backend.require("w1", DELETE).await.outcome(), Outcome::Pending);
-    assert_reason(backend.ask(keyed_call("refund")).await, "IDEMPOTENCY_KEY_SPENT");
+    backend.require_pending(request("w1", DELETE)).await;
+    assert_error(backend.ask(keyed_call("refund")).await, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
 }
 
 #[tokio::test]
@@ -53,13 +54,15 @@ async fn move_needs_both_parents_and_a_root_needs_all_workspaces() {
     let carol = tenant.server.caller("carol").await;
     assert_eq!(bob.put_named("w1", "tree", "Payments").await, "Payments");
     assert_eq!(carol.put_named("root", "", "Acme").await, "Acme");
+
     for (id, parent) in [("w1", ""), ("w1", "other"), ("new", "")] {
-        assert_reason(bob.put_workspace(id, parent).await, "ROLE_MISSING");
+        assert_error(bob.put_workspace(id, parent).await, Code::PermissionDenied, "ROLE_MISSING");
         bob.delete_workspace(id, false).await.unwrap();
-        assert_reason(bob.put_workspace(id, parent).await, "ROLE_MISSING");
+        assert_error(bob.put_workspace(id, parent).await, Code::PermissionDenied, "ROLE_MISSING");
         carol.put_workspace("w1", "tree").await.unwrap();
     }
-    assert_reason(carol.put_workspace("w1", "").await, "ROLE_MISSING");
+
+    assert_error(carol.put_workspace("w1", "").await, Code::PermissionDenied, "ROLE_MISSING");
     carol.put_workspace("w1", "other").await.unwrap();
 }
 
@@ -67,16 +70,18 @@ async fn move_needs_both_parents_and_a_root_needs_all_workspaces() {
 async fn early_request_escalates_when_its_workspace_is_registered() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, alice, lead, .. } = &tenant;
-    let pending = id(&backend.require("new", DELETE).await);
-    alice.approve(&id(&backend.require("new", "secret_write").await)).await;
+    let pending = backend.require_pending_id("new", DELETE).await;
+    alice.approve(&backend.require_pending_id("new", "secret_write").await).await;
     let mut stream = new_events(lead).await;
+
     for workspace in ["new", "new", "last"] {
         admin.put_workspace(workspace, "tree").await.unwrap();
     }
 
     assert_eq!(next_event(&mut stream).await.r#type(), EventType::WorkspaceCreated);
     let event = next_event(&mut stream).await;
-    assert_eq!((event.r#type(), &*event.workspace_id), (EventType::Escalated, "tree"));
+    assert_eq!(event.r#type(), EventType::Escalated);
+    assert_eq!(event.workspace_id, "tree");
     assert!(matches!(event.subject, Some(Subject::Approval(approval)) if approval.id == pending));
     assert_eq!(next_event(&mut stream).await.workspace_id, "last");
 }
@@ -85,11 +90,8 @@ async fn early_request_escalates_when_its_workspace_is_registered() {
 async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, alice, database, .. } = &tenant;
-    tenant.approved("w1", DELETE).await;
-    let attempts = [DELETE, "refund"].map(keyed_call);
-    for attempt in &attempts {
-        backend.ask(attempt.clone()).await.unwrap();
-    }
+    let attempts = run_keyed_calls(&tenant).await;
+
     admin.put_workspace("tree", "other").await.unwrap();
     for attempt in &attempts {
         assert!(backend.ask(attempt.clone()).await.unwrap().replayed);
@@ -102,7 +104,8 @@ async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
     for moved in ["tree", "w1"] {
         admin.put_workspace(moved, "root").await.unwrap();
         for attempt in &attempts {
-            assert_reason(backend.ask(attempt.clone()).await, "IDEMPOTENCY_KEY_SPENT");
+            let result = backend.ask(attempt.clone()).await;
+            assert_error(result, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
         }
     }
 }

@@ -1,14 +1,14 @@
 //! The guarantees while workspaces are moved, deleted and revived.
 
 use approval_client::proto::{
-    self, CancellationCause, EventType, Outcome, RequireApprovalRequest, WatchStart, event::Subject,
+    self, CancellationCause, EventType, RequireApprovalRequest, WatchStart, event::Subject,
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{Caller, TestServer, binding, id, refusal, request},
+    harness::{Caller, TestServer, assert_error, binding, request},
     requests::with_key,
     server::policy_text,
     watch,
@@ -75,17 +75,18 @@ impl Tenant {
             + &binding("requester", "acme-only", "workspaces = ['tree']");
         let Fixture { database, server, backend, alice, admin, .. } =
             Fixture::with_policy(&policy).await;
-        for (id, parent) in [("root", ""), ("tree", "root"), ("w1", "tree"), ("other", "root")] {
-            admin.put_workspace(id, parent).await.unwrap();
-        }
+
+        admin.put_tree(&[("root", ""), ("tree", "root"), ("w1", "tree"), ("other", "root")]).await;
         let lead = server.caller("tree-approver").await;
         Self { database, server, admin, backend, lead, alice }
     }
 
+    /// Requests an operation, and has the lead approve it. Returns the approval's id.
     async fn approved(&self, workspace: &str, action: &str) -> String {
-        self.lead.approve(&id(&self.backend.require(workspace, action).await)).await.id
+        self.backend.obtain_approval(&self.lead, request(workspace, action)).await
     }
 
+    /// Why an approval was cancelled, if it was.
     async fn cause(&self, id: &str) -> Option<CancellationCause> {
         Some(self.alice.get(id).await.unwrap().cancellation?.cause())
     }
@@ -96,11 +97,6 @@ async fn new_events(caller: &Caller) -> tonic::Streaming<proto::WatchApprovalsRe
     let mut stream = caller.watch(Default::default()).await.unwrap();
     watch::next(&mut stream).await;
     stream
-}
-
-#[track_caller]
-fn assert_reason<T: std::fmt::Debug>(result: Result<T, Status>, reason: &str) {
-    assert_eq!(refusal(&result.unwrap_err()).1, reason);
 }
 
 /// The next event of a stream, of any kind.
@@ -117,4 +113,12 @@ async fn next_event(stream: &mut tonic::Streaming<proto::WatchApprovalsResponse>
 /// A call in w1, with its action as the key.
 fn keyed_call(action: &str) -> RequireApprovalRequest {
     with_key(action, request("w1", action))
+}
+
+/// Runs a deletion and a budgeted refund in w1. Returns their calls, which are retries from now on.
+async fn run_keyed_calls(tenant: &Tenant) -> [RequireApprovalRequest; 2] {
+    tenant.approved("w1", DELETE).await;
+    tenant.backend.require_approved(keyed_call(DELETE)).await;
+    tenant.backend.require_not_gated(keyed_call("refund")).await;
+    [keyed_call(DELETE), keyed_call("refund")]
 }

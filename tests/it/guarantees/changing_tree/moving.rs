@@ -8,9 +8,10 @@ use crate::{
 async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, .. } = &tenant;
-    let early = id(&backend.require("leaf", DELETE).await);
+    let early = backend.require_pending_id("leaf", DELETE).await;
     admin.put_workspace("leaf", "w1").await.unwrap();
     let approval_id = tenant.approved("leaf", "deploy").await;
+
     let workspace = proto::Workspace {
         id: "w1".to_owned(),
         parent_id: "tree".to_owned(),
@@ -30,9 +31,8 @@ async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() 
     let named = RequireApprovalRequest { approval_id, ..request("leaf", "deploy") };
     let refused = backend.ask(named).await.unwrap_err();
     assert!(refused.message().contains("its workspace was moved"), "{refused:?}");
-    let again = backend.require("leaf", "deploy").await;
-    assert_eq!(again.outcome(), Outcome::Pending);
-    assert_eq!(again.approval.unwrap().approvals_required, 2);
+    let new_request = backend.require_pending(request("leaf", "deploy")).await;
+    assert_eq!(new_request.approvals_required, 2);
 }
 
 /// Lets a call read the path of w1, and moves w1 before the call gets the log's lock.
@@ -45,6 +45,7 @@ async fn ask_during_a_move(
     let owner = tenant.database.connect().await;
     let moving = "UPDATE approval_authority.workspaces SET parent_id = 'other' WHERE id = 'w1'";
     owner.batch_execute(&format!("BEGIN; {LOCK_LOG}; {moving}")).await.unwrap();
+
     let commit = async {
         tenant.database.until_a_lock_is_waited_for().await;
         owner.batch_execute("COMMIT").await.unwrap();
@@ -55,12 +56,15 @@ async fn ask_during_a_move(
 #[tokio::test]
 async fn request_during_a_move_gets_the_new_quorum() {
     let held = ask_during_a_move("backend", "deploy").await.unwrap();
+
+    assert_eq!(held.outcome(), proto::Outcome::Pending);
     assert_eq!(held.approval.unwrap().approvals_required, 2);
 }
 
 #[tokio::test]
 async fn requester_of_the_old_subtree_uses_no_budget_during_a_move() {
-    assert_reason(ask_during_a_move("acme-only", "refund").await, "ROLE_MISSING");
+    let result = ask_during_a_move("acme-only", "refund").await;
+    assert_error(result, Code::PermissionDenied, "ROLE_MISSING");
 }
 
 #[tokio::test]
@@ -72,11 +76,13 @@ async fn move_waits_for_a_locked_approval_without_holding_the_log() {
         .batch_execute("BEGIN; SELECT id FROM approval_authority.approvals FOR UPDATE")
         .await
         .unwrap();
+
     let finish_batch = async {
         tenant.database.until_a_lock_is_waited_for().await;
         batch.batch_execute(&format!("{LOCK_LOG} NOWAIT; COMMIT")).await.unwrap();
     };
     tokio::join!(tenant.admin.put_workspace("w1", "other"), finish_batch).0.unwrap();
+
     assert_eq!(tenant.cause(&approval).await, Some(CancellationCause::WorkspaceMoved));
 }
 
@@ -104,11 +110,12 @@ async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
             ..watch::after(&cursor)
         };
         let mut stream = caller.watch(request).await.unwrap();
-        for &place in expected {
+        for &(id, parent_id) in expected {
             let Some(Subject::Workspace(moved)) = next_event(&mut stream).await.subject else {
                 panic!("not a move")
             };
-            assert_eq!((&*moved.id, &*moved.parent_id), place);
+            assert_eq!(moved.id, id);
+            assert_eq!(moved.parent_id, parent_id);
         }
     }
 }
@@ -129,10 +136,10 @@ async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
     sender.stop().await;
 
     tenant.approved("w1", DELETE).await;
-    tenant.backend.require("w1", DELETE).await;
+    tenant.backend.require_approved(request("w1", DELETE)).await;
     tenant.admin.delete_workspace("w1", false).await.unwrap();
     // Its events move with it, even the escalation to `tree`.
-    tenant.backend.require("w2", DELETE).await;
+    tenant.backend.require_pending(request("w2", DELETE)).await;
     tenant.admin.put_workspace("w2", "other").await.unwrap();
 
     let _sender = endpoint.server(&tenant.database.url).await;
@@ -152,15 +159,19 @@ async fn tree_has_at_most_100_levels() {
     let add_levels = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT 'default', n::text, nullif(n - 1, 0)::text, '' FROM generate_series($1::int, $2::int) AS n";
     owner.execute(add_levels, &[&1, &99]).await.unwrap();
+
     admin.put_workspace("100", "99").await.unwrap();
-    assert_reason(admin.put_workspace("101", "100").await, "TREE_TOO_DEEP");
+    let result = admin.put_workspace("101", "100").await;
+    assert_error(result, Code::FailedPrecondition, "TREE_TOO_DEEP");
+
     // A tombstone counts, because it can be revived.
     admin.delete_workspace("w1", false).await.unwrap();
-    assert_reason(admin.put_workspace("tree", "99").await, "TREE_TOO_DEEP");
+    let result = admin.put_workspace("tree", "99").await;
+    assert_error(result, Code::FailedPrecondition, "TREE_TOO_DEEP");
     admin.put_workspace("tree", "98").await.unwrap();
 
     // A path is never cut short, even if the database's owner has made it too long.
-    backend.require("100", "deploy").await;
+    backend.require_pending(request("100", "deploy")).await;
     owner.execute(add_levels, &[&101, &101]).await.unwrap();
-    assert_reason(backend.ask(request("101", "deploy")).await, "INTERNAL");
+    assert_error(backend.ask(request("101", "deploy")).await, Code::Internal, "INTERNAL");
 }

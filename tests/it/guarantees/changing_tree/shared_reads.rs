@@ -29,7 +29,7 @@ async fn on_each_read(tenant: Tenant, condition: &str) -> (Database, Client) {
     (tenant.database, owner)
 }
 
-/// On one thread, all of them wait before the first read begins.
+/// The test's runtime has one thread, so all calls are queued before the first read begins.
 #[tokio::test]
 async fn calls_share_one_read_and_a_corrupt_tree_fails_only_its_own() {
     let (database, owner) = on_each_read(Tenant::new().await, "nextval('reads') > 0").await;
@@ -37,8 +37,10 @@ async fn calls_share_one_read_and_a_corrupt_tree_fails_only_its_own() {
         SET parent_id = CASE id WHEN 'tree' THEN 'w1' ELSE 'tree' END WHERE id IN ('tree', 'w1')";
     owner.batch_execute(cycle).await.unwrap();
     let store = database.store();
+
     let workspaces = ["other", "w1", "unknown"].repeat(10);
     let paths = join_all(workspaces.iter().map(|workspace| path(&store, workspace))).await;
+
     for results in paths.chunks(3) {
         assert_eq!(results[0].as_ref().unwrap(), &["other", "root"]);
         assert!(matches!(results[1], Err(StoreError::Corrupt(_))), "{results:?}");
@@ -54,6 +56,7 @@ async fn later_call_neither_joins_nor_waits_for_a_slow_read() {
     let (database, owner) = on_each_read(Tenant::new().await, first_waits).await;
     owner.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap();
     let store = database.store();
+
     let after_a_move = async {
         database.until_a_lock_is_waited_for().await;
         let change =
@@ -63,6 +66,7 @@ async fn later_call_neither_joins_nor_waits_for_a_slow_read() {
         drop(owner);
     };
     let (slow, ()) = tokio::join!(path(&store, "w1"), after_a_move);
+
     assert_eq!(slow.unwrap(), ["w1", "tree", "root"]);
 }
 
@@ -70,7 +74,10 @@ async fn later_call_neither_joins_nor_waits_for_a_slow_read() {
 async fn failed_read_fails_all_its_calls() {
     let (database, _) = on_each_read(Tenant::new().await, "1 / (nextval('reads') - 1) >= 0").await;
     let store = database.store();
+
     let (known, unknown) = tokio::join!(path(&store, "w1"), path(&store, "unknown"));
-    assert!(known.is_err() && unknown.is_err(), "{known:?} {unknown:?}");
+
+    known.unwrap_err();
+    unknown.unwrap_err();
     assert_eq!(path(&store, "tree").await.unwrap(), ["tree", "root"]);
 }

@@ -28,11 +28,11 @@ async fn stops_of(caller: &Caller, workspace: &str) -> Vec<proto::Stop> {
 async fn stop_does_not_let_the_old_lead_keep_a_workspace() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, lead, .. } = &tenant;
-    backend.ask(keyed_call("refund")).await.unwrap();
+    backend.require_not_gated(keyed_call("refund")).await;
     lead.stop("tree", "nobody").await.unwrap();
     admin.put_workspace("w1", "other").await.unwrap();
 
-    let held = id(&backend.require("w1", DELETE).await);
+    let held = backend.require_pending_id("w1", DELETE).await;
     lead.decide(&held, proto::Decision::Approve).await.expect_err("w1 has other approvers");
     assert!(backend.ask(keyed_call("refund")).await.unwrap().replayed);
 }
@@ -46,6 +46,7 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
     lead.stop("tree", "kim").await.unwrap();
     let new_reader = tenant.server.caller("stranger").await;
     let mut stream = new_events(&new_reader).await;
+
     admin.put_workspace("w1", "other").await.unwrap();
     for expected in [EventType::WorkspaceMoved, EventType::Stopped, EventType::Stopped] {
         assert_eq!(next_event(&mut stream).await.r#type(), expected);
@@ -63,11 +64,13 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
     assert_eq!(tenant.database.count(with_aliases).await, 2);
 
     lead.resume(&original).await.unwrap();
-    assert_reason(lead.resume(&sams.id).await, "ROLE_MISSING");
-    assert_reason(backend.ask(for_person("sam", request("child", DELETE))).await, "STOPPED");
+    assert_error(lead.resume(&sams.id).await, Code::PermissionDenied, "ROLE_MISSING");
+    let result = backend.ask(for_person("sam", request("child", DELETE))).await;
+    assert_error(result, Code::FailedPrecondition, "STOPPED");
     alice.resume(&sams.id).await.unwrap();
-    backend.ask(for_person("sam", request("child", DELETE))).await.unwrap();
-    assert_reason(backend.ask(for_person("kim", request("child", DELETE))).await, "STOPPED");
+    backend.require_pending(for_person("sam", request("child", DELETE))).await;
+    let result = backend.ask(for_person("kim", request("child", DELETE))).await;
+    assert_error(result, Code::FailedPrecondition, "STOPPED");
 }
 
 #[tokio::test]
@@ -79,18 +82,21 @@ async fn stopped_approver_cannot_resume_a_merged_stop() {
     for number in 0..10 {
         alice.stop("tree", &format!("made-up-{number}")).await.unwrap();
     }
+
     // Her own stop for everybody must not replace the merged one, and a second move keeps it.
     for moved in ["w1", "child"] {
         let own = alice.stop(moved, "").await.unwrap();
         admin.put_workspace(moved, "other").await.unwrap();
         alice.resume(&own).await.unwrap();
-        let merged = stops_of(alice, moved).await.pop().expect("a merged stop");
-        assert_reason(alice.resume(&merged.id).await, "OWN_STOP");
-        assert_reason(backend.ask(for_person("alice", request(moved, DELETE))).await, "STOPPED");
+        let merged = stops_of(alice, moved).await.pop().unwrap();
+        assert_error(alice.resume(&merged.id).await, Code::PermissionDenied, "OWN_STOP");
+        let result = backend.ask(for_person("alice", request(moved, DELETE))).await;
+        assert_error(result, Code::FailedPrecondition, "STOPPED");
     }
+
     lead.resume(&original).await.unwrap();
     alice.resume(&stops_of(alice, "w1").await[0].id).await.unwrap();
-    backend.ask(for_person("alice", request("w1", DELETE))).await.unwrap();
+    backend.require_pending(for_person("alice", request("w1", DELETE))).await;
 }
 
 /// A move that carries nothing, because the workspace has a merged stop, relies on that one.
@@ -102,7 +108,8 @@ async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_st
         lead.stop("tree", &format!("agent-{number}")).await.unwrap();
     }
     admin.put_workspace("w1", "other").await.unwrap();
-    let merged = stops_of(alice, "w1").await.pop().expect("a merged stop");
+    let merged = stops_of(alice, "w1").await.pop().unwrap();
+
     let holder = database.connect().await;
     holder.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
     let stop_alice = async {
@@ -111,7 +118,9 @@ async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_st
             WHERE requester = 'agent-0'; COMMIT";
         holder.batch_execute(rename).await.unwrap();
     };
-    assert_reason(tokio::join!(alice.resume(&merged.id), stop_alice).0, "OWN_STOP");
+
+    let result = tokio::join!(alice.resume(&merged.id), stop_alice).0;
+    assert_error(result, Code::PermissionDenied, "OWN_STOP");
 }
 
 #[tokio::test]
@@ -125,6 +134,7 @@ async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
         actor: principal("admin"),
         actor_alias: None,
     });
+
     let store = tenant.database.store();
     let namespace = Namespace::default_namespace();
     let mut tx =
@@ -134,6 +144,7 @@ async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
         tx.apply(&change.id, plan, &People::default()).await.unwrap();
     }
     tx.commit().await.unwrap();
+
     assert_eq!(stops_of(&tenant.alice, "child").await.len(), 1);
 }
 
@@ -157,6 +168,7 @@ async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
     let tenant = Tenant::new().await;
     tenant.lead.resume(&tenant.lead.stop("tree", "").await.unwrap()).await.unwrap();
     let thief = connect(&tenant.database.url).await;
+
     for time in ["NULL", "stop_time"] {
         let update = format!("UPDATE approval_authority.stops SET resume_time = {time}");
         let refused = thief.batch_execute(&update).await.unwrap_err();
@@ -168,12 +180,12 @@ async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
 async fn registering_under_a_stop_cancels_what_it_covers() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, alice, database, .. } = &tenant;
-    let approved = async |call| alice.approve(&id(&backend.ask(call).await.unwrap())).await.id;
-    let older = approved(for_person("sam", request("new", DELETE))).await;
-    let unrelated = approved(for_person("kim", request("new", DELETE))).await;
+    let older = backend.obtain_approval(alice, for_person("sam", request("new", DELETE))).await;
+    let unrelated = backend.obtain_approval(alice, for_person("kim", request("new", DELETE))).await;
     alice.resume(&alice.stop("tree", "kim").await.unwrap()).await.unwrap();
     let stop_id = alice.stop("root", "sam").await.unwrap();
-    let newer = approved(for_person("sam@example.com", request("new", DELETE))).await;
+    let newer =
+        backend.obtain_approval(alice, for_person("sam@example.com", request("new", DELETE))).await;
     database.until_swept().await;
 
     admin.put_workspace("new", "tree").await.unwrap();

@@ -45,13 +45,13 @@ impl HistoryBuilder {
 
     /// The approval as a response would show it now.
     fn seen(&self, approval: Uuid) -> Seen {
-        let row = self.history.rows.iter().find(|row| row.id == approval).expect("a row");
+        let row = self.history.rows.iter().find(|row| row.id == approval).unwrap();
         Seen { approval, version: row.version, state: row.state }
     }
 
     /// Adds an event of an existing approval.
     fn event(&mut self, approval: Uuid, kind: EventKind, actor: Option<&str>) {
-        let row = self.history.rows.iter_mut().find(|row| row.id == approval).expect("a row");
+        let row = self.history.rows.iter_mut().find(|row| row.id == approval).unwrap();
         row.version += 1;
         row.state = match kind {
             EventKind::Requested
@@ -72,12 +72,12 @@ impl HistoryBuilder {
         let expire_time = match kind {
             EventKind::Requested => self.now + self.history.terms.pending_ttl,
             EventKind::Approved => self.now + self.history.terms.approved_ttl,
-            _ => before.expect("an event before").expire_time,
+            _ => before.unwrap().expire_time,
         };
         let is_stale =
             kind == EventKind::MarkedStale || before.is_some_and(|before| before.is_stale);
         self.history.events.push(Event {
-            revision: i64::try_from(self.history.events.len()).expect("few") + 1,
+            revision: i64::try_from(self.history.events.len()).unwrap() + 1,
             kind,
             approval,
             version: row.version,
@@ -131,7 +131,7 @@ impl HistoryBuilder {
 
     /// Consumes an approval without a response that shows it.
     fn consume(&mut self, operation: &Operation, approval: Uuid, key: Option<&str>) {
-        let row = self.history.rows.iter_mut().find(|row| row.id == approval).expect("a row");
+        let row = self.history.rows.iter_mut().find(|row| row.id == approval).unwrap();
         row.consumed_key = key.map(str::to_owned);
         self.event(approval, EventKind::Consumed, Some(&operation.requested_by));
     }
@@ -144,7 +144,7 @@ impl HistoryBuilder {
 
     fn report(&mut self, by: &str, approval: Uuid) {
         let result = OperationResult::Succeeded;
-        let row = self.history.rows.iter_mut().find(|row| row.id == approval).expect("a row");
+        let row = self.history.rows.iter_mut().find(|row| row.id == approval).unwrap();
         row.result = Some(result);
         self.command(by, Ask::Report { approval, result }, approval, EventKind::ResultReported);
     }
@@ -246,7 +246,7 @@ pub fn valid_history() -> History {
             key: Some(key.to_owned()),
             time: builder.now,
             request: ["refunded", "one", "{}"].map(str::to_owned),
-            after: i64::try_from(builder.history.events.len()).expect("few"),
+            after: i64::try_from(builder.history.events.len()).unwrap(),
         };
         builder.history.uses.extend((!replayed).then_some(used));
         builder.wait(seconds);
@@ -257,7 +257,7 @@ pub fn valid_history() -> History {
     builder.decide(id, ALICE, EventKind::Denied);
     builder.command(BOB, Ask::Lift { approval: id }, id, EventKind::DenialLifted);
     let id = builder.request(&operation("lifted", "one", "bob"));
-    builder.history.rows.last_mut().expect("a row").self_approval = true;
+    builder.history.rows.last_mut().unwrap().self_approval = true;
     builder.wait(5);
     builder.decide(id, BOB, EventKind::Approved);
 

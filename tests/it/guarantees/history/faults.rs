@@ -43,7 +43,7 @@ impl Postgres {
 
     /// The servers retry after a deadlock, so only the log shows it. Each start empties the log.
     pub fn assert_no_deadlock(&self) {
-        let log = std::fs::read_to_string(self.dir.join("postgres.log")).expect("a log");
+        let log = std::fs::read_to_string(self.dir.join("postgres.log")).unwrap();
         assert!(!log.contains("deadlock detected"), "{log}");
     }
 
@@ -63,7 +63,7 @@ impl Postgres {
 }
 
 async fn run(dir: &Path, keep: Keep) -> Cluster {
-    Cluster::start(&installation(), dir, &[], keep).await.expect("started")
+    Cluster::start(&installation(), dir, &[], keep).await.unwrap()
 }
 
 /// A server behind a proxy.
@@ -105,8 +105,8 @@ impl Replica {
 
     async fn kill_and_restart(&self, dead_for: Duration) {
         let mut process = self.process.lock().await;
-        let policy = std::fs::read_to_string(process.file("policy.toml")).expect("a policy");
-        process.child.kill().await.expect("killed");
+        let policy = std::fs::read_to_string(process.file("policy.toml")).unwrap();
+        process.child.kill().await.unwrap();
         self.address.send_replace(None);
         tokio::time::sleep(dead_for).await;
         *process = ServerBuilder::new(&self.proxy.url).policy(&policy).spawn().await;
@@ -130,7 +130,7 @@ pub async fn inject(
 ) -> Postgres {
     for fault in 1..=FAULTS {
         tokio::time::sleep(Duration::from_millis(rng.u64(200..800))).await;
-        let replica = rng.choice(replicas).expect("some");
+        let replica = rng.choice(replicas).unwrap();
         if fault % CRASH_EVERY == 0 {
             let keep = if fault == FAULTS { Keep::Nothing } else { Keep::Data };
             postgres = postgres.crash(keep).await;

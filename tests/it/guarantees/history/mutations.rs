@@ -16,18 +16,18 @@ impl History {
     fn event(&mut self, workspace: &str, kind: EventKind) -> &mut Event {
         let rows = &self.rows;
         let of_it = |event: &&mut Event| {
-            let row = rows.iter().find(|row| row.id == event.approval).expect("its row");
+            let row = rows.iter().find(|row| row.id == event.approval).unwrap();
             row.operation.workspace == workspace && event.kind == kind
         };
-        self.events.iter_mut().find(of_it).expect("one")
+        self.events.iter_mut().find(of_it).unwrap()
     }
 
     fn row(&mut self, workspace: &str) -> &mut Row {
-        self.rows.iter_mut().find(|row| row.operation.workspace == workspace).expect("one")
+        self.rows.iter_mut().find(|row| row.operation.workspace == workspace).unwrap()
     }
 
     fn call(&mut self, such: impl Fn(&Call) -> bool) -> &mut Call {
-        self.calls.iter_mut().find(|call| such(call)).expect("one")
+        self.calls.iter_mut().find(|call| such(call)).unwrap()
     }
 
     fn remove(&mut self, workspace: &str, kind: EventKind) {
@@ -59,7 +59,7 @@ type Mutation = fn(&mut History);
 /// Each is a rule, a fault that it must find, and the change that causes the fault.
 const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("revisions_and_versions_are_dense", "a revision is left out", |history| {
-        history.events.last_mut().expect("one").revision += 1;
+        history.events.last_mut().unwrap().revision += 1;
     }),
     ("revisions_and_versions_are_dense", "a version is left out", |history| {
         history.event("minted", EventKind::ResultReported).version += 1;
@@ -113,12 +113,12 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         let mut denied = history.rows[0].clone();
         denied.operation = operation("denied", "two", "dave");
         denied.id = uuid::Uuid::from_u128(98);
-        let mut denial = history.events[place.expect("one")].clone();
+        let mut denial = history.events[place.unwrap()].clone();
         (denial.approval, denial.kind, denial.state) =
             (denied.id, EventKind::Denied, State::Denied);
         denial.time -= SignedDuration::from_millis(1);
         history.rows.push(denied);
-        history.events.insert(place.expect("one"), denial);
+        history.events.insert(place.unwrap(), denial);
         history.repair();
     }),
     ("a_denial_holds_for_its_cooldown", "another requester's is consumed meanwhile", |history| {
@@ -205,7 +205,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("allowed_attempts_consumed_their_approval", "nothing is in the log", |history| {
         let calls = &mut history.calls;
         let held = calls.iter_mut().find(|call| matches!(call.answer, Answer::Held(_)));
-        let held = held.expect("one");
+        let held = held.unwrap();
         let seen = held.answer.seen().unwrap();
         held.answer = Answer::LetThrough { seen, replayed: false };
     }),
@@ -226,7 +226,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         }
     }),
     ("only_the_consuming_attempt_is_replayed", "after the result", |history| {
-        let late = history.calls.last().expect("one").ended;
+        let late = history.calls.last().unwrap().ended;
         let call = history.call(was_let_through(true));
         (call.began, call.ended) = (late + late, late + late);
     }),
@@ -282,13 +282,13 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         history.repair();
     }),
     ("log_order_matches_real_time", "a let-through is logged before what preceded it", |history| {
-        let late = history.calls.last().expect("one").ended;
+        let late = history.calls.last().unwrap().ended;
         let call = history.call(was_let_through(false));
         (call.began, call.ended) = (late + late, late + late);
     }),
     ("responses_are_not_stale", "a verdict is shown before it was given", |history| {
         let reviewed = history.event("minted", EventKind::Reviewed).clone();
-        let late = history.calls.last().expect("one").ended;
+        let late = history.calls.last().unwrap().ended;
         let stale = history
             .call(|call| call.answer.seen().is_some_and(|seen| seen.approval == reviewed.approval));
         (stale.began, stale.ended) = (late + late, late + late);

@@ -60,7 +60,7 @@ pub struct Traffic {
 
 impl Traffic {
     pub async fn start(servers: &[Address], config: &TrafficConfig, rng: &mut Rng) -> Self {
-        let admin = Caller::lazy(servers[0].borrow().expect("alive"), "admin");
+        let admin = Caller::lazy(servers[0].borrow().unwrap(), "admin");
         for (workspace, parent) in TREE {
             // A COMMIT may be lost here, too. Then the second attempt finds the workspace.
             eventually("the workspace is stored", async || {

@@ -41,14 +41,16 @@ pub(super) async fn commit(store: &Store) -> ConfirmedEvent {
 async fn erasure_and_retention_are_no_loss() {
     let service = Service::new().await;
     let database = &service.database;
-    // Its event will be below the log's floor, and the denial will be the floor.
+    // This store's event will be below the log's floor, and the denial will be the floor.
     let other = database.store();
     commit(&other).await;
     let id = service.pending().await;
     service.decide(id, Decision::Deny).await.unwrap();
+
     database.move_clock("10 days").await;
     database.owners_store().erase(&Namespace::default_namespace(), id).await.unwrap().unwrap();
     assert_no_alarm(&service.store, database).await;
+
     let prune = "SELECT approval_authority.prune_log('default', 86400000, 1000)";
     database.execute(prune).await;
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
@@ -64,6 +66,7 @@ async fn only_commits_since_the_latest_restore_count() {
     let store = database.store();
     assert_no_alarm(&store, &database).await;
     commit(&store).await;
+
     backup.owners_store().begin_new_history().await.unwrap().end().await.unwrap();
     let restored = backup.copy().await;
     database.replace_by(backup).await;
@@ -85,8 +88,10 @@ async fn old_session_on_a_deposed_primary_is_replaced() {
     let store = store(&name.url);
     let (old, new) = pair.promote().await;
     assert_no_alarm(&store, &database_of(&old)).await;
+
     name.redirect(&database_of(&new).url);
     commit(&store.on_new_connection().unwrap()).await;
+
     store.stop_changes(None).await.expect_err("the old session lacks the commit");
     assert_no_alarm(&store, &database_of(&new)).await;
     assert_eq!(database_of(&old).count(MARKERS).await, 0);
@@ -101,6 +106,7 @@ async fn new_connection_to_a_primary_without_its_synchronous_standby_proves_noth
     name.redirect(&database_of(&new).url);
     assert_no_alarm(&store, &database_of(&new)).await;
     let event = commit(&store).await;
+
     name.redirect(&database_of(&old).url);
     let verifying = tokio::spawn({
         let store = store.clone();
@@ -113,6 +119,7 @@ async fn new_connection_to_a_primary_without_its_synchronous_standby_proves_noth
         wait.pause().await;
     }
     verifying.await.unwrap().expect_err("not confirmed");
+
     name.redirect(&database_of(&new).url);
     assert_no_alarm(&store, &database_of(&new)).await;
 }
@@ -124,9 +131,11 @@ async fn synchronous_failover_is_no_loss() {
     let store = store(&name.url);
     assert_no_alarm(&store, &database_of(&pair.primary)).await;
     commit(&store).await;
+
     pair.lose_primary();
     let (_old, new) = pair.promote().await;
     name.redirect(&database_of(&new).url);
+
     assert_no_alarm(&store, &database_of(&new)).await;
 }
 
@@ -142,24 +151,29 @@ async fn poll_with_an_older_snapshot_expects_no_newer_commit() {
         GRANT SELECT ON approval_authority.stop_changes TO PUBLIC;
         SELECT pg_advisory_lock(1)";
     owner.batch_execute(pause).await.unwrap();
+
     let meanwhile = async {
         database.until_a_lock_is_waited_for().await;
         commit(&store).await;
         drop(owner);
     };
     let (polled, ()) = tokio::join!(store.stop_changes(None), meanwhile);
+
     polled.expect("nothing is missing");
 }
 
 #[tokio::test]
 async fn cursor_from_a_longer_log_is_no_loss() {
     let Fixture { database, server: longer, backend, .. } = Fixture::new().await;
-    backend.require("w1", "delete_workspace").await;
+    backend.require_pending_id("w1", "delete_workspace").await;
     let shorter = database.copy().await;
-    until_answered(&backend, "w2").await;
+    until_held(&backend, "w2").await;
     let cursor = longer.caller("viewer").await.list(Default::default()).await.unwrap().watch_cursor;
+
     let server = ServerBuilder::new(&shorter.url).start().await;
-    server.caller("viewer").await.watch(after(&cursor)).await.expect_err("another history");
-    server.caller("backend").await.require("w3", "delete_workspace").await;
+    let result = server.caller("viewer").await.watch(after(&cursor)).await;
+
+    assert_error(result, Code::FailedPrecondition, "HISTORY_CHANGED");
+    server.caller("backend").await.require_pending_id("w3", "delete_workspace").await;
     assert_eq!(shorter.count(MARKERS).await, 0);
 }

@@ -1,12 +1,12 @@
 //! A PostgreSQL whose provider promotes replicas and moves names without asking.
 
-use approval_client::proto::RequireApprovalResponse;
+use approval_client::proto::{Outcome, RequireApprovalResponse};
 use approval_store::postgres::Cluster;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::{
     database::Database,
-    harness::{Caller, request},
+    harness::{Caller, assert_error, request},
     poll::{eventually, until_some},
     relay::Relay,
     replication::Pair,
@@ -41,8 +41,8 @@ async fn until_refused(backend: &Caller) {
     .await;
 }
 
-/// Repeats a gated call until it has an outcome.
-async fn until_answered(backend: &Caller, workspace: &str) -> RequireApprovalResponse {
+/// Repeats a gated call until it has an outcome, and asserts that the operation is held.
+async fn until_held(backend: &Caller, workspace: &str) {
     let ask = async || backend.ask(request(workspace, "delete_workspace")).await.ok();
-    until_some("the gate answers", ask).await
+    assert_eq!(until_some("the gate answers", ask).await.outcome(), Outcome::Pending);
 }

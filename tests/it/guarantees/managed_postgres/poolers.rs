@@ -1,7 +1,6 @@
 //! Behind a pooler, a loss is verified where the servers write, whatever `notify_url` names.
 
 use approval_api::names::Namespace;
-use approval_client::proto::Outcome;
 use approval_store::{
     Store, StoreConfig, evidence::trees::Consistency, log::verification::EventPresence,
 };
@@ -10,7 +9,6 @@ use nix::sys::signal::Signal;
 use super::{false_alarms::commit, *};
 use crate::{
     database::connect,
-    harness::id,
     poll::eventually,
     pooler::{Pooler, TRANSACTION_POOLING},
     processes::{processes, signal},
@@ -32,11 +30,12 @@ async fn loss_is_reported_although_notify_url_names_the_dead_primary() {
     let mut server = builder().spawn().await;
     let other = builder().spawn().await;
     let backend = server.caller("backend").await;
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     server.caller("alice").await.approve(&held).await;
+
     pair.until_replicated().await;
     let (primary, promoted) = pair.promote().await;
-    assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
+    backend.require_approved(request("w1", "delete_workspace")).await;
 
     signal(&processes(&primary), Signal::SIGKILL);
     let new = database_of(&promoted);
@@ -65,6 +64,7 @@ async fn lagging_standby_behind_a_pooler_is_no_loss() {
         standby.count("SELECT count(*) WHERE pg_get_wal_replay_pause_state() = 'paused'").await > 0
     })
     .await;
+
     let settings = format!("{TRANSACTION_POOLING}\nserver_round_robin = 1");
     let pooler = Pooler::new(&pgbouncer, &primary, &settings).await;
     let url = pooler.url(&primary);
@@ -89,6 +89,7 @@ async fn lagging_standby_behind_a_pooler_is_no_loss() {
         for client in &clients {
             client.batch_execute("ROLLBACK").await.unwrap();
         }
+
         for round in 0..12 {
             for _ in 0..round % 3 {
                 clients[0].batch_execute("SELECT").await.unwrap();
@@ -101,6 +102,8 @@ async fn lagging_standby_behind_a_pooler_is_no_loss() {
             assert!(!store.needs_new_history());
         }
     }
+
     assert!(has_met_standby);
-    assert_eq!([primary.count(MARKERS).await, former.count(MARKERS).await], [0, 0]);
+    assert_eq!(primary.count(MARKERS).await, 0);
+    assert_eq!(former.count(MARKERS).await, 0);
 }

@@ -6,11 +6,7 @@ use futures_util::future::join_all;
 
 use super::*;
 use crate::{
-    harness::{id, refusal},
-    poll::Wait,
-    processes::FrozenCluster,
-    requests::in_namespace,
-    server::ServerBuilder,
+    poll::Wait, processes::FrozenCluster, requests::in_namespace, server::ServerBuilder,
     service::principal,
 };
 
@@ -27,7 +23,7 @@ async fn stuck_commits_do_not_pile_up() {
     let mut server = ServerBuilder::new(&url).spawn().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
-    let pending = id(&backend.require("w1", "delete_workspace").await);
+    let pending = backend.require_pending_id("w1", "delete_workspace").await;
     let of_tenant = |number| in_namespace(&format!("t{number}"), request("w1", "delete_workspace"));
 
     let frozen = FrozenCluster::of(&pair.standby);
@@ -35,13 +31,15 @@ async fn stuck_commits_do_not_pile_up() {
     server.logs("the database is failing").await;
     let stuck = database.count(STUCK).await;
     assert!(stuck > 0, "nothing was cancelled");
+
     for number in 1..20 {
         // A write, and a join, which needs a confirmation.
         for call in [of_tenant(number), request("w1", "delete_workspace")] {
-            assert_eq!(refusal(&backend.ask(call).await.unwrap_err()).1, "STORE_UNAVAILABLE");
+            assert_error(backend.ask(call).await, Code::Unavailable, "STORE_UNAVAILABLE");
         }
         assert_eq!(database.count(STUCK).await, stuck);
     }
+
     // Without writes for longer than the log waits before it reports a recovery.
     let is_recent = format!("{STUCK} AND query_start > now() - interval '15 seconds'");
     let wait = Wait::until("the stuck commit is 15 seconds old");
@@ -58,7 +56,7 @@ async fn stuck_commits_do_not_pile_up() {
     drop(frozen);
     let (_old, new) = pair.promote().await;
     name.redirect(&database_of(&new).url);
-    until_answered(&backend, "w2").await;
+    until_held(&backend, "w2").await;
     server.logs("the database has recovered").await;
 }
 
@@ -69,8 +67,10 @@ async fn new_aliases_leave_only_one_session_waiting() {
     let database = database_of(&pair.primary);
     let store = database.store();
     let _frozen = FrozenCluster::of(&pair.standby);
+
     let callers = ["ann", "ben", "cy", "dee"]
         .map(|name| Actor { principal: principal(name), alias: Alias::parse(name).ok() });
     join_all(callers.iter().filter_map(|caller| store.use_aliases(caller))).await;
+
     assert_eq!(database.count(&format!("{STUCK} OR wait_event_type = 'Lock'")).await, 1);
 }

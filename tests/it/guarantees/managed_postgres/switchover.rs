@@ -4,7 +4,6 @@ use approval_store::StoreError;
 
 use super::*;
 use crate::{
-    harness::refusal,
     poll::{eventually, until_some},
     server::ServerBuilder,
 };
@@ -23,8 +22,9 @@ async fn quiet_server_follows_the_primary_with_all_its_sessions() {
     let name = name_of(&pair).await;
     let quiet = ServerBuilder::new(&name.url).start().await;
     let backend = quiet.caller("backend").await;
-    backend.require("w1", "delete_workspace").await;
+    backend.require_pending_id("w1", "delete_workspace").await;
     let _stream = quiet.caller("viewer").await.watch(Default::default()).await.unwrap();
+
     pair.until_replicated().await;
     let (blue, green) = pair.promote().await;
     let old = database_of(&blue);
@@ -36,6 +36,7 @@ async fn quiet_server_follows_the_primary_with_all_its_sessions() {
     other.caller("alice").await.stop("", "").await.unwrap();
     other.stop().await;
     backend.until_refused().await;
+
     let server_locks =
         "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ShareLock'";
     eventually("all sessions have moved", async || {
@@ -54,14 +55,15 @@ async fn cached_stops_go_stale_while_the_only_database_is_read_only() {
     let server = ServerBuilder::new(&name.url).settings(&[("STOP__MAX_STALENESS", "2s")]);
     let server = server.spawn().await;
     let backend = server.caller("backend").await;
+
     make_read_only(&database_of(&pair.primary)).await;
     let refused =
         until_some("the cached stops are stale", async || ungated(&backend).await.err()).await;
-    assert_eq!(refusal(&refused).1, "STORE_UNAVAILABLE");
+    assert_error(Err::<(), _>(refused), Code::Unavailable, "STORE_UNAVAILABLE");
     let connected = database_of(&pair.primary).store().schema_status().await;
     assert!(connected.unwrap_err().to_string().contains("the database is read-only"));
 
     let (_blue, green) = pair.promote().await;
     name.redirect(&database_of(&green).url);
-    until_answered(&backend, "w1").await;
+    until_held(&backend, "w1").await;
 }

@@ -32,7 +32,7 @@ const SERVICE: &str = "service";
 pub struct Cluster {
     nodes: Vec<Node>,
     http: reqwest::Client,
-    /// It ends with the process namespace.
+    /// etcd exits when the process namespace ends.
     _etcd: Child,
 }
 
@@ -50,7 +50,7 @@ impl Cluster {
         });
         let nodes = nodes.collect();
         let http = reqwest::Client::builder().timeout(Duration::from_secs(2)).build();
-        let cluster = Self { nodes, http: http.expect("a client"), _etcd: etcd };
+        let cluster = Self { nodes, http: http.unwrap(), _etcd: etcd };
         cluster.until_healthy().await;
         cluster
     }
@@ -64,13 +64,13 @@ impl Cluster {
     /// Makes a database with the schema. Returns its URL for the service.
     pub async fn deploy(&self, database: &str) -> String {
         let admin = connect(&self.url("postgres", "postgres")).await;
-        admin.batch_execute(&format!("CREATE DATABASE {database}")).await.expect("a database");
-        store(&self.url("postgres", database)).migrate().await.expect("migrated");
+        admin.batch_execute(&format!("CREATE DATABASE {database}")).await.unwrap();
+        store(&self.url("postgres", database)).migrate().await.unwrap();
         let login = format!(
             "DO $$ BEGIN CREATE ROLE {SERVICE} LOGIN IN ROLE {ROLE};
             EXCEPTION WHEN duplicate_object THEN NULL; END $$"
         );
-        admin.batch_execute(&login).await.expect("a login");
+        admin.batch_execute(&login).await.unwrap();
         self.url(SERVICE, database)
     }
 
@@ -106,7 +106,7 @@ impl Cluster {
         let url = format!("http://{}:8008/switchover", old.address);
         let body = format!("{{\"leader\": \"{}\"}}", old.name);
         let asked = self.http.post(url).timeout(SWITCHOVER_TIMEOUT).body(body).send().await;
-        let answer = asked.expect("an answer");
+        let answer = asked.unwrap();
         assert_eq!(answer.status(), StatusCode::OK, "{:?}", answer.text().await);
     }
 
@@ -146,7 +146,7 @@ pub fn url(hosts: &str, login: &str, database: &str) -> String {
 
 fn start_etcd() -> Child {
     let etcd = std::env::var("ETCD").expect("`make failover` sets it");
-    let log = File::create(log_file("etcd")).expect("a log");
+    let log = File::create(log_file("etcd")).unwrap();
     let clients = format!("http://{ETCD}:2379");
     let peers = format!("http://{ETCD}:2380");
     let mut command = Command::new(etcd);
@@ -154,6 +154,6 @@ fn start_etcd() -> Child {
     command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
     command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
     command.args(["--initial-cluster", &format!("etcd={peers}")]);
-    command.stdout(log.try_clone().expect("the log")).stderr(log);
-    command.spawn().expect("etcd")
+    command.stdout(log.try_clone().unwrap()).stderr(log);
+    command.spawn().unwrap()
 }

@@ -92,7 +92,7 @@ async fn cancel_commits(primary: &Node) -> i64 {
     let mut cancelled = 0;
     let until = tokio::time::Instant::now() + CANCEL_DURATION;
     while tokio::time::Instant::now() < until {
-        cancelled += admin.query_one(CANCEL, &[]).await.expect("cancelled").get::<_, i64>(0);
+        cancelled += admin.query_one(CANCEL, &[]).await.unwrap().get::<_, i64>(0);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     cancelled

@@ -40,9 +40,9 @@ impl Node {
         ip(&format!("-n {name} link set eth0 up"));
         ip(&format!("-n {name} link set lo up"));
         let dir = PathBuf::from("/run").join(&name);
-        fs::create_dir(&dir).expect("a directory");
-        let user = User::from_name("postgres").expect("users").expect("the user postgres");
-        chown(&dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).expect("owned");
+        fs::create_dir(&dir).unwrap();
+        let user = User::from_name("postgres").unwrap().expect("the user postgres");
+        chown(&dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).unwrap();
         let node = Self { name, address, dir, patroni: Mutex::default() };
         fs::write(node.dir.join("patroni.yml"), node.configuration()).unwrap();
         node.run();
@@ -92,19 +92,19 @@ postgresql:
     fn run(&self) {
         let python = std::env::var("PYTHON_PATRONI").expect("`make failover` sets it");
         let log = File::options().append(true).create(true).open(log_file(&self.name));
-        let log = log.expect("a log");
+        let log = log.unwrap();
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).args(AS_POSTGRES.split_whitespace());
         command.args([&python, "-m", "patroni"]).arg(self.dir.join("patroni.yml"));
-        command.current_dir("/").stdout(log.try_clone().expect("the log")).stderr(log);
-        let patroni = command.spawn().expect("patroni");
+        command.current_dir("/").stdout(log.try_clone().unwrap()).stderr(log);
+        let patroni = command.spawn().unwrap();
         *self.patroni.lock() = Some(patroni);
     }
 
     /// Kills PostgreSQL's first process. Patroni lives.
     pub fn kill_postgres(&self) {
-        let file = fs::read_to_string(self.dir.join("data/postmaster.pid")).expect("running");
-        let pid = file.lines().next().and_then(|line| line.parse().ok()).expect("a number");
+        let file = fs::read_to_string(self.dir.join("data/postmaster.pid")).unwrap();
+        let pid = file.lines().next().and_then(|line| line.parse().ok()).unwrap();
         signal(&[pid], Signal::SIGKILL);
     }
 
@@ -113,7 +113,7 @@ postgresql:
         self.unplug();
         signal(&self.processes(), Signal::SIGKILL);
         let mut patroni = self.patroni.lock();
-        patroni.take().expect("running").wait().expect("ended");
+        patroni.take().unwrap();
     }
 
     /// The machine starts again after its death.
@@ -158,16 +158,16 @@ postgresql:
 
     fn processes(&self) -> Vec<i32> {
         let pids = ip(&format!("netns pids {}", self.name));
-        pids.lines().map(|pid| pid.trim().parse().expect("a number")).collect()
+        pids.lines().map(|pid| pid.trim().parse().unwrap()).collect()
     }
 }
 
 /// Runs `ip` and returns its output.
 pub fn ip(arguments: &str) -> String {
-    let output = Command::new("ip").args(arguments.split_whitespace()).output().expect("ip");
+    let output = Command::new("ip").args(arguments.split_whitespace()).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "ip {arguments}: {errors}");
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Logs stay after a run, in `target/tmp`.

@@ -36,6 +36,7 @@ async fn failovers_lose_nothing_and_allow_nothing_twice() {
     let mut rng = seeded_rng();
     println!("starting three nodes");
     let cluster = Cluster::start().await;
+
     let until = Instant::now() + Duration::from_secs(60 * minutes);
     let mut summary = Summary::default();
     for number in 1.. {
@@ -45,6 +46,7 @@ async fn failovers_lose_nothing_and_allow_nothing_twice() {
             break;
         }
     }
+
     assert!(summary.violations.is_empty(), "the history breaks the promises");
     assert!(summary.cancelled > 0, "no COMMIT was cancelled, so that fault tested nothing");
 }
