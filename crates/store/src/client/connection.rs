@@ -98,6 +98,8 @@ impl Deref for Connection {
 pub(crate) struct Lease {
     connection: Option<Object<Connector>>,
     is_broken: AtomicBool,
+    /// How many reads were sent. It shows whether the end of a snapshot has overtaken one.
+    pub(super) sent_reads: AtomicUsize,
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
@@ -106,8 +108,12 @@ impl Lease {
         connection: Object<Connector>,
         permits: [Option<OwnedSemaphorePermit>; 2],
     ) -> Self {
-        let is_broken = AtomicBool::new(false);
-        Self { connection: Some(connection), is_broken, _permits: permits }
+        Self {
+            connection: Some(connection),
+            is_broken: AtomicBool::new(false),
+            sent_reads: AtomicUsize::new(0),
+            _permits: permits,
+        }
     }
 
     /// The connection will be closed, not returned to the pool, if the lease ends now.
@@ -136,6 +142,7 @@ impl Lease {
     ) -> BoxFuture<'a, Result<Row, StoreError>> {
         Box::pin(async move {
             let statement = self.with_timeout(self.prepare_cached(statement)).await?;
+            self.sent_reads.fetch_add(1, Ordering::Relaxed);
             self.with_timeout(self.query_one(&statement, parameters)).await
         })
     }

@@ -1,7 +1,7 @@
 //! Limits the size of a read that several commands share. One of them can need several large
 //! approvals, or a part of thousands.
 
-use std::pin::pin;
+use std::{pin::pin, sync::atomic::Ordering};
 
 use futures_util::{TryStreamExt, future::BoxFuture};
 use tokio_postgres::{Row, types::ToSql};
@@ -35,6 +35,7 @@ impl Lease {
     ) -> BoxFuture<'a, Result<Vec<Row>, StoreError>> {
         let query = async move {
             let statement = self.prepare_cached(statement).await?;
+            self.sent_reads.fetch_add(1, Ordering::Relaxed);
             let mut stream = pin!(self.query_raw(&statement, parameters.iter().copied()).await?);
             let mut rows = Vec::new();
             let mut bytes = 0;

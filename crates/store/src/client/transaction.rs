@@ -1,6 +1,11 @@
 //! Transactions. Only this module commits.
 
-use std::{mem, ops::Deref, sync::Arc, time::Duration};
+use std::{
+    mem,
+    ops::Deref,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tokio_postgres::{Row, SimpleQueryMessage, types::ToSql};
@@ -85,6 +90,12 @@ impl Store {
     /// Begins a transaction whose reads all see one snapshot.
     pub(crate) async fn begin_snapshot(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.reading_connection().await?, BEGIN_SNAPSHOT).await
+    }
+
+    /// A snapshot that has not begun: its first reads go to
+    /// [`begin_snapshot_with`](Transaction::begin_snapshot_with).
+    pub(crate) async fn new_snapshot(&self) -> Result<Transaction, StoreError> {
+        Ok(self.unopened(self.reading_connection().await?))
     }
 
     async fn begin_on(&self, lease: Lease, statement: &str) -> Result<Transaction, StoreError> {
@@ -184,6 +195,51 @@ impl Transaction {
             None => BEGIN,
         };
         Ok(self.batch_execute(statements).await?)
+    }
+
+    /// Sends a snapshot's BEGIN together with the first statements of `reads`. The reads may take
+    /// further round trips, and may [end the snapshot](Self::end_snapshot_with).
+    pub(crate) async fn begin_snapshot_with<T>(
+        &self,
+        reads: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        let begin = self.with_timeout(self.batch_execute(BEGIN_SNAPSHOT));
+        // Not `try_join!`, because only the first failure says why the others failed.
+        let (begun, read) = tokio::join!(biased; begin, reads);
+        begun.and(read)
+    }
+
+    /// Sends the last reads of a snapshot together with its ROLLBACK. Afterwards, dropping the
+    /// transaction returns the connection to the pool.
+    ///
+    /// `reads` must send everything when it is first polled. That is possible only for prepared
+    /// statements, so `statements` must list all that it can send.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Internal`] if the ROLLBACK has overtaken a read, which then saw another
+    /// snapshot.
+    pub(crate) async fn end_snapshot_with<T>(
+        &self,
+        statements: &[&str],
+        reads: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        for statement in statements {
+            self.with_timeout(self.prepare_cached(statement)).await?;
+        }
+
+        let rollback = async {
+            let sent_before = self.sent_reads.load(Ordering::Relaxed);
+            self.pipelined(self.batch_execute("ROLLBACK")).await.map(|()| sent_before)
+        };
+        let (read, sent_before) = tokio::join!(biased; reads, rollback);
+        let read = read?;
+        if sent_before? != self.sent_reads.load(Ordering::Relaxed) {
+            return Err(StoreError::Internal("a read followed the end of its snapshot".to_owned()));
+        }
+
+        self.mark_healthy();
+        Ok(read)
     }
 
     /// Commits. When this returns, the change is durable, also on the synchronous standby.
