@@ -48,7 +48,11 @@ impl ApprovalService {
     ) -> Result<v1alpha::GetStatsResponse, Error> {
         let scope = caller.scope_for(Rpc::GetStats, namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.of(caller);
-        let period = stats::period(period.since, period.until, store.clock().await?)
+        let now = match caller.call().database_time() {
+            Some(now) => now,
+            None => store.clock().await?,
+        };
+        let period = stats::period(period.since, period.until, now)
             .map_err(|why| Error::invalid("start_time", why.to_string()))?;
         let selection = select(&store, namespace, &scope, workspaces, include_descendants).await?;
         let counted = store

@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::error::Error;
 use approval_display::workspace_names::{MAX_SEARCHED_WORKSPACES, NameMatch, find_by_name};
-use approval_engine::auth::{Caller, permissions::Rpc};
-use approval_store::workspaces::is_below;
+use approval_engine::auth::{Caller, Scope, permissions::Rpc};
+use approval_store::workspaces::NamedPaths;
 
 use super::ApprovalService;
 use crate::proto::convert;
@@ -36,17 +36,20 @@ impl ApprovalService {
         ids: &[&str],
     ) -> Result<WorkspaceNames, Error> {
         let ids: BTreeSet<_> = ids.iter().filter_map(|id| WorkspaceId::parse(*id).ok()).collect();
-        let mut ids: Vec<_> = ids.into_iter().collect();
+        let ids: Vec<_> = ids.into_iter().collect();
         let scope = match caller.scope_for(Rpc::ListWorkspaces, namespace) {
             Some(scope) if !ids.is_empty() => scope,
             Some(_) | None => return Ok(WorkspaceNames::default()),
         };
         let store = self.store.of(caller);
-        if let Some(roots) = scope.roots() {
-            let paths = store.paths(namespace, &ids).await?;
-            ids.retain(|id| is_below(&paths, id, roots));
-        }
-        let names = store.registered_names(namespace, &ids).await?;
+        let names = if scope == Scope::All {
+            store.registered_names(namespace, &ids).await?
+        } else {
+            let NamedPaths { placements, mut names } =
+                store.named_paths(namespace, &ids, 1).await?;
+            names.retain(|id, _| placements.get(id).is_some_and(|found| scope.covers(&found.path)));
+            names
+        };
         caller.check_again()?;
         Ok(WorkspaceNames(names.into_iter().map(|(id, name)| (id.to_string(), name)).collect()))
     }

@@ -1,9 +1,10 @@
 //! How far a call has got when it times out, so that its error says truthfully what has changed.
-//! The state also holds the call's turn.
+//! The state also holds the call's turn, and its reading of the database's clock.
 
 use std::{sync::Arc, time::Duration};
 
 use approval_core::error::Error;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -26,6 +27,8 @@ struct State {
     has_request: bool,
     is_timed_out: bool,
     turn: Option<Turn>,
+    /// The database's time, and when it was recorded.
+    database_time: Option<(Timestamp, Instant)>,
 }
 
 impl State {
@@ -60,6 +63,18 @@ impl CallState {
         if let Some(turn) = turn {
             self.keep_turn(turn.requeue().await);
         }
+    }
+
+    /// Records the database's current time, so that the call's reads need not ask for it again.
+    pub fn set_database_time(&self, now: Timestamp) {
+        self.0.lock().database_time = Some((now, Instant::now()));
+    }
+
+    /// The recorded time of the database, plus the time that has passed since. It is only for
+    /// reads: a batch reads the clock under its lock.
+    pub fn database_time(&self) -> Option<Timestamp> {
+        let (time, recorded) = self.0.lock().database_time?;
+        time.checked_add(recorded.elapsed()).ok()
     }
 
     /// Records that the commit begins, so that a timeout no longer reports that nothing changed.

@@ -67,8 +67,9 @@ impl Store {
             let lease = self.reading_connection().await?;
             return workspaces::list(&lease, namespace, after, limit).await;
         };
-        let tx = self.begin_snapshot().await?;
-        let page = Subtrees { on: &tx, namespace, roots }.list(after, limit).await?;
+        let tx = self.new_snapshot().await?;
+        let subtrees = Subtrees { on: &tx, namespace, roots };
+        let page = tx.begin_snapshot_with(subtrees.list(after, limit)).await?;
         tx.rollback().await?;
         Ok(page)
     }

@@ -34,6 +34,15 @@ pub struct Workspace {
 /// Workspaces, each with its ancestors: itself first, then its parent and so on.
 pub type Paths = HashMap<WorkspaceId, Arc<[WorkspaceId]>>;
 
+/// The result of [`Store::named_paths`].
+#[derive(Default)]
+pub struct NamedPaths {
+    /// The [placement](Store::placement) of each workspace that was asked for.
+    pub placements: HashMap<WorkspaceId, Placement>,
+    /// The display names of registered workspaces. A name can be empty.
+    pub names: HashMap<WorkspaceId, String>,
+}
+
 /// Whether a workspace is one of `roots` or a descendant of one.
 pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool {
     paths.get(id).is_some_and(|path| path.iter().any(|above| roots.contains(above)))
@@ -42,7 +51,7 @@ pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool 
 /// Each registered workspace with its ancestors, nearest first. It reads one level more than a tree
 /// may have, so that a longer path or a cycle is noticed.
 macro_rules! paths_from {
-    ($label:literal, $id_type:literal, $workspace:literal) => {
+    ($label:literal, $id_type:literal, $workspace:literal $(, $extra_column:literal)?) => {
         concat!(
             "WITH ",
             $label,
@@ -61,7 +70,9 @@ macro_rules! paths_from {
     ) AS w
     WHERE p.length <= $3::bigint
 )
-SELECT p.ordinal, p.id, p.tags FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length"
+SELECT p.ordinal, p.id, p.tags",
+            $(", ", $extra_column,)?
+            " FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length"
         )
     };
 }
@@ -75,6 +86,17 @@ pub(crate) const PATHS_OF_APPROVALS: &str = paths_from!(
         SELECT a.workspace_id FROM approval_authority.approvals AS a
         WHERE a.namespace = q.namespace AND a.id = q.id
     )"
+);
+
+/// Like `PATHS`, with the display names of the first `$4` levels.
+const NAMED_PATHS: &str = paths_from!(
+    "/* named_paths() */",
+    "text",
+    "q.id",
+    "CASE WHEN p.length <= $4::bigint THEN (
+    SELECT w.display_name FROM approval_authority.workspaces AS w
+    WHERE w.namespace = p.namespace AND w.id = p.id
+) END AS display_name"
 );
 
 /// Walks down the tree by an index, no further than `LIMIT` asks.
@@ -196,6 +218,45 @@ impl Store {
         let found = placements(&lease, &column(workspaces, |id| (namespace, id))).await?;
         Ok(workspaces.iter().cloned().zip(found).collect())
     }
+
+    /// The placements of some workspaces, and the display names of the first `named_levels` levels
+    /// of each path. With 2, those are the names of the workspaces and their parents.
+    pub async fn named_paths(
+        &self,
+        namespace: &Namespace,
+        workspaces: &[WorkspaceId],
+        named_levels: usize,
+    ) -> Result<NamedPaths, StoreError> {
+        named_paths(&self.reading_connection().await?, namespace, workspaces, named_levels).await
+    }
+}
+
+/// See [`Store::named_paths`].
+pub(crate) async fn named_paths(
+    on: &Lease,
+    namespace: &Namespace,
+    workspaces: &[WorkspaceId],
+    named_levels: usize,
+) -> Result<NamedPaths, StoreError> {
+    let mut paths = NamedPaths::default();
+    if workspaces.is_empty() {
+        return Ok(paths);
+    }
+
+    let namespaces = vec![namespace.as_str(); workspaces.len()];
+    let parameters: [&(dyn ToSql + Sync); 4] =
+        [&namespaces, &texts(workspaces), &sql_limit(MAX_DEPTH), &sql_limit(named_levels)];
+    let rows = on.rows(NAMED_PATHS, &parameters).await?;
+
+    for (id, placement) in workspaces.iter().zip(decode_placements(&rows, workspaces.len())?) {
+        paths.placements.insert(id.clone(), placement?);
+    }
+    for columns in rows.iter().map(Columns::of) {
+        if let Some(name) = columns.get("display_name")? {
+            paths.names.insert(columns.parse("id", WorkspaceId::parse)?, name);
+        }
+    }
+    Ok(paths)
 }
 
 /// The placement of each workspace, in the same order.

@@ -185,6 +185,7 @@ pub(crate) async fn admit(
         return Err(sign_in_first(&parts));
     };
     let call = caller.call().clone();
+    call.set_database_time(now);
     if let Some(turn) = turn {
         call.keep_turn(turn);
     }

@@ -165,7 +165,7 @@ impl Inbox {
         let path = reader.path(&approval);
         let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();
         let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;
-        let breadcrumbs = self.service.breadcrumbs(&reader, &approval).await?;
+        let breadcrumbs = reader.breadcrumbs(&approval);
         let earlier = reader.compared().cloned();
 
         let description = caller.policy().describe(&approval.request.operation);

@@ -10,12 +10,13 @@ use approval_core::{
     approval::{
         Approval, ApprovalView, State,
         history::{Ending, EndingKind},
-        workspace::Placement,
+        workspace::{MAX_DEPTH, Placement},
     },
     error::Error,
 };
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_policy::title::{Description, Style};
+use approval_store::approvals::facts::{Facts, FactsQuery};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -31,6 +32,9 @@ mod eligibility;
 /// Every request of a list can quote several reasons.
 const MAX_LISTED_QUOTE_CHARS: usize = 200;
 
+/// A list names each approval's workspace and its parent.
+const LISTED_PATH_LEVELS: usize = 2;
+
 /// A caller, and the facts about a page of approvals that they may see.
 pub struct Reader<'a> {
     caller: &'a Caller,
@@ -39,7 +43,8 @@ pub struct Reader<'a> {
     /// Where the caller may list approvals and workspaces.
     scope: Option<Scope>,
     placements: HashMap<WorkspaceId, Placement>,
-    /// Of the approvals' workspaces and their parents.
+    /// The display names of the approvals' workspaces and their parents. A detailed reader has the
+    /// names of all ancestors.
     names: HashMap<WorkspaceId, String>,
     /// By the id of the pending request.
     history: HashMap<Uuid, Vec<Ending>>,
@@ -49,75 +54,78 @@ pub struct Reader<'a> {
 }
 
 impl ApprovalService {
-    /// Reads the facts about any number of approvals with four statements.
+    /// Reads the facts about any number of approvals, usually in one round trip.
     pub async fn reader<'a>(
         &self,
         caller: &'a Caller,
         namespace: &Namespace,
         approvals: &[ApprovalView],
     ) -> Result<Reader<'a>, Error> {
-        self.read_facts(caller, namespace, approvals, MAX_LISTED_QUOTE_CHARS).await
+        let query = FactsQuery {
+            named_levels: LISTED_PATH_LEVELS,
+            max_quote_chars: MAX_LISTED_QUOTE_CHARS,
+            ..FactsQuery::default()
+        };
+        let facts = self.read_facts(caller, namespace, approvals, query).await?;
+        Ok(Reader::new(caller, namespace, facts))
     }
 
+    /// Adds the workspaces and requests of the approvals to a query, and runs it.
     async fn read_facts<'a>(
         &self,
-        caller: &'a Caller,
+        caller: &Caller,
         namespace: &Namespace,
-        approvals: &[ApprovalView],
-        max_quote_chars: usize,
-    ) -> Result<Reader<'a>, Error> {
-        let store = self.store.of(caller);
-        let scope = caller.scope_for(Rpc::ListApprovals, namespace);
-
-        let mut history = HashMap::new();
-        if scope.is_some() {
+        approvals: &'a [ApprovalView],
+        mut query: FactsQuery<'a>,
+    ) -> Result<Facts, Error> {
+        let workspaces: BTreeSet<&WorkspaceId> =
+            approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
+        query.workspaces = workspaces.into_iter().cloned().collect();
+        query.now = caller.call().database_time();
+        if caller.scope_for(Rpc::ListApprovals, namespace).is_some() {
             let pending = approvals.iter().filter(|one| one.state() == State::Pending);
-            let pending: Vec<_> = pending.map(|one| &*one.request).collect();
-            history = store.history(namespace, &pending, max_quote_chars).await?;
+            query.pending = pending.map(|one| &*one.request).collect();
+        } else {
+            query.to_compare = None;
         }
 
-        let mut workspaces: BTreeSet<&WorkspaceId> =
-            approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
-        // A variant of a proxied request can be in another workspace.
-        let earlier = history.values().flatten().flat_map(|ending| &ending.request);
-        workspaces.extend(earlier.map(|request| &request.workspace_id));
-        let workspaces: Vec<WorkspaceId> = workspaces.into_iter().cloned().collect();
-        let placements = store.placements(namespace, &workspaces).await?;
+        let store = self.store.of(caller);
+        let mut facts = store.facts(namespace, &query).await?;
 
-        let with_parents: BTreeSet<_> = placements
-            .values()
-            .flat_map(|placement| placement.path.iter().take(2))
-            .cloned()
-            .collect();
-        let with_parents: Vec<_> = with_parents.into_iter().collect();
-        let reader = Reader {
-            caller,
-            now: store.clock().await?,
-            scope,
-            placements,
-            names: store.registered_names(namespace, &with_parents).await?,
-            history,
-            stop: None,
-            compared: None,
-        };
+        // A variant of a proxied request can be in another workspace.
+        let earlier = facts.history.values().flatten().flat_map(|ending| &ending.request);
+        let mut elsewhere: Vec<_> = earlier.map(|request| request.workspace_id.clone()).collect();
+        elsewhere.retain(|id| !facts.paths.placements.contains_key(id));
+        if !elsewhere.is_empty() {
+            facts.paths.placements.extend(store.placements(namespace, &elsewhere).await?);
+        }
 
         caller.check_again()?;
-        Ok(reader)
+        Ok(facts)
     }
 
     /// A reader for one approval's own page. It also has the details that are too expensive to
-    /// read for a list.
+    /// read for a list. A request to compare takes another round trip, and a stop takes several.
     pub async fn detailed_reader<'a>(
         &self,
         caller: &'a Caller,
         approval: &ApprovalView,
     ) -> Result<Reader<'a>, Error> {
         let namespace = &approval.request.namespace;
+        let query = FactsQuery {
+            named_levels: MAX_DEPTH,
+            max_quote_chars: Text::MAX_CHARS,
+            to_compare: if approval.request.series.is_none() { Some(&**approval) } else { None },
+            ..FactsQuery::default()
+        };
         let approvals = std::slice::from_ref(approval);
-        let mut reader = self.read_facts(caller, namespace, approvals, Text::MAX_CHARS).await?;
+        let facts = self.read_facts(caller, namespace, approvals, query).await?;
+        let last_approved = facts.last_approved;
+        let mut reader = Reader::new(caller, namespace, facts);
         if !reader.may_list(approval) || approval.erase_time.is_some() {
             return Ok(reader);
         }
+
         reader.stop = self.cancelling_stop(caller, approval).await?;
         for ending in reader.history.values_mut().flatten() {
             if ending.kind == EndingKind::Stopped
@@ -128,9 +136,10 @@ impl ApprovalService {
                 request.quote = stop.reason;
             }
         }
+
         let compared_id = match approval.request.series {
             Some(_) => approval.annotations.last_run.as_ref().and_then(|run| run.approval_id),
-            None => self.store.of(caller).last_approved(approval).await?,
+            None => last_approved,
         };
         if let Some(id) = compared_id {
             reader.compared = self.if_visible(caller, namespace, id).await?;
@@ -152,22 +161,22 @@ impl ApprovalService {
             Err(error) => Err(error),
         }
     }
-
-    /// The display names of the [visible path](Reader::visible_path) of an approval, from the top.
-    pub async fn breadcrumbs(
-        &self,
-        reader: &Reader<'_>,
-        approval: &Approval,
-    ) -> Result<Vec<String>, Error> {
-        let store = self.store.of(reader.caller);
-        let path = reader.visible_path(approval);
-        let mut names = store.display_names(&approval.request.namespace, path).await?;
-        names.reverse();
-        Ok(names)
-    }
 }
 
 impl<'a> Reader<'a> {
+    fn new(caller: &'a Caller, namespace: &Namespace, facts: Facts) -> Self {
+        Self {
+            caller,
+            now: facts.now,
+            scope: caller.scope_for(Rpc::ListApprovals, namespace),
+            placements: facts.paths.placements,
+            names: facts.paths.names,
+            history: facts.history,
+            stop: None,
+            compared: None,
+        }
+    }
+
     pub fn caller(&self) -> &'a Caller {
         self.caller
     }
@@ -246,12 +255,21 @@ impl<'a> Reader<'a> {
         if !self.may_list(approval) {
             return Vec::new();
         }
-        let ids = self.visible_path(approval).iter().take(2);
-        ids.map(|id| match self.names.get(id) {
-            Some(name) if !name.is_empty() => name.as_str(),
+        let ids = self.visible_path(approval).iter().take(LISTED_PATH_LEVELS);
+        ids.map(|id| self.name_or_id(id)).collect()
+    }
+
+    /// The display names, or else the ids, of an approval's [visible path](Self::visible_path),
+    /// from the top. Only a [detailed reader](ApprovalService::detailed_reader) has all the names.
+    pub fn breadcrumbs(&self, approval: &Approval) -> Vec<String> {
+        self.visible_path(approval).iter().rev().map(|id| self.name_or_id(id).to_owned()).collect()
+    }
+
+    fn name_or_id<'s>(&'s self, id: &'s WorkspaceId) -> &'s str {
+        match self.names.get(id) {
+            Some(name) if !name.is_empty() => name,
             Some(_) | None => id.as_str(),
-        })
-        .collect()
+        }
     }
 
     /// An approval with its `reader_view`, but without its context.

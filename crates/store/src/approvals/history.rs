@@ -12,7 +12,7 @@ use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
 use crate::{
-    Store, StoreError,
+    Lease, Store, StoreError,
     client::rows::{Columns, column, ordinal_to_index, sql_limit},
 };
 
@@ -202,22 +202,6 @@ UNION ALL
 ORDER BY time DESC LIMIT 1";
 
 impl Store {
-    /// The request for the same workspace and action that was most recently approved or used. Once
-    /// `approval` is no longer pending, later ones don't count.
-    pub async fn last_approved(&self, approval: &Approval) -> Result<Option<Uuid>, StoreError> {
-        let request = &approval.request;
-        let close_time = approval.closing().map(|closing| closing.time);
-        let parameters: [&(dyn ToSql + Sync); 4] = [
-            &request.namespace.as_str(),
-            &request.operation.workspace_id.as_str(),
-            &request.operation.action.as_str(),
-            &approval.status.decide_time.or(close_time),
-        ];
-        let lease = self.reading_connection().await?;
-        let rows = lease.rows(LAST_APPROVED, &parameters).await?;
-        rows.first().map(|row| Columns::of(row).get("id")).transpose()
-    }
-
     /// The latest ending of each kind, by the id of the pending request. Requests without any are
     /// left out. A stop has no quotation, because not every reader may see its reason.
     pub async fn history(
@@ -226,32 +210,63 @@ impl Store {
         requests: &[&Request],
         max_quote_chars: usize,
     ) -> Result<HashMap<Uuid, Vec<Ending>>, StoreError> {
-        let mut history: HashMap<Uuid, Vec<Ending>> = HashMap::new();
         if requests.is_empty() {
-            return Ok(history);
+            return Ok(HashMap::new());
         }
-        let parameters: [&(dyn ToSql + Sync); 8] = [
-            &namespace.as_str(),
-            &column(requests, |request| &request.operation.request_hash.as_bytes()[..]),
-            &column(requests, |request| &request.operation.denial_hash.as_bytes()[..]),
-            &column(requests, |request| request.operation.workspace_id.as_str()),
-            &column(requests, |request| request.operation.action.as_str()),
-            &column(requests, |request| request.create_time),
-            &i64::from(MAX_COUNT),
-            &sql_limit(max_quote_chars),
-        ];
-        let lease = self.reading_connection().await?;
-        for row in &lease.rows(HISTORY, &parameters).await? {
-            let index = ordinal_to_index(Columns::of(row).get("ordinal")?, requests.len())?;
-            let id = requests[index].id;
-            let ending = ending(row)?;
-            // The request itself may have ended since it was read.
-            if ending.request.as_ref().is_none_or(|earlier| earlier.id != id) {
-                history.entry(id).or_default().push(ending);
-            }
-        }
-        Ok(history)
+        read(&self.reading_connection().await?, namespace, requests, max_quote_chars).await
     }
+}
+
+/// The request for the same workspace and action that was most recently approved or used. Once
+/// `approval` is no longer pending, later ones don't count.
+pub(super) async fn last_approved(
+    on: &Lease,
+    approval: &Approval,
+) -> Result<Option<Uuid>, StoreError> {
+    let request = &approval.request;
+    let close_time = approval.closing().map(|closing| closing.time);
+    let parameters: [&(dyn ToSql + Sync); 4] = [
+        &request.namespace.as_str(),
+        &request.operation.workspace_id.as_str(),
+        &request.operation.action.as_str(),
+        &approval.status.decide_time.or(close_time),
+    ];
+    let rows = on.rows(LAST_APPROVED, &parameters).await?;
+    rows.first().map(|row| Columns::of(row).get("id")).transpose()
+}
+
+/// See [`Store::history`].
+pub(super) async fn read(
+    on: &Lease,
+    namespace: &Namespace,
+    requests: &[&Request],
+    max_quote_chars: usize,
+) -> Result<HashMap<Uuid, Vec<Ending>>, StoreError> {
+    let mut history: HashMap<Uuid, Vec<Ending>> = HashMap::new();
+    if requests.is_empty() {
+        return Ok(history);
+    }
+
+    let parameters: [&(dyn ToSql + Sync); 8] = [
+        &namespace.as_str(),
+        &column(requests, |request| &request.operation.request_hash.as_bytes()[..]),
+        &column(requests, |request| &request.operation.denial_hash.as_bytes()[..]),
+        &column(requests, |request| request.operation.workspace_id.as_str()),
+        &column(requests, |request| request.operation.action.as_str()),
+        &column(requests, |request| request.create_time),
+        &i64::from(MAX_COUNT),
+        &sql_limit(max_quote_chars),
+    ];
+    for row in &on.rows(HISTORY, &parameters).await? {
+        let index = ordinal_to_index(Columns::of(row).get("ordinal")?, requests.len())?;
+        let id = requests[index].id;
+        let ending = ending(row)?;
+        // The request itself may have ended since it was read.
+        if ending.request.as_ref().is_none_or(|earlier| earlier.id != id) {
+            history.entry(id).or_default().push(ending);
+        }
+    }
+    Ok(history)
 }
 
 fn ending(row: &Row) -> Result<Ending, StoreError> {

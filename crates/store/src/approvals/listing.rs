@@ -111,39 +111,56 @@ impl Store {
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, StoreError> {
-        let tx = self.begin_snapshot().await?;
-        let page = page(&tx, namespace, filter, before, size).await?;
-        tx.rollback().await?;
-        Ok(page)
+        // Ids have millisecond precision, so the period's last millisecond is searched too.
+        let end =
+            filter.period.until.map_or(Uuid::max(), |time| first_id(time.as_millisecond() + 1));
+        let before = before.map_or(end, |before| before.min(end));
+
+        let tx = self.new_snapshot().await?;
+        let scan = PageScan { on: &tx, namespace, filter };
+        let first_reads = async {
+            // Fetch one extra approval to find out whether there is another page.
+            let (log, scanned) =
+                tokio::join!(biased; log::read(&tx, namespace), scan.find(before, size + 1));
+            Ok((log?, scanned?))
+        };
+        let (log, ScanResult { mut listed, searched_to }) =
+            tx.begin_snapshot_with(first_reads).await?;
+
+        let count = count_within_byte_limit(&listed).min(size);
+        let continues = count < listed.len();
+        listed.truncate(count);
+        let rest = if continues { listed.last().map(|last| last.id) } else { searched_to };
+
+        let statements = [approvals::READ.as_str(), uses::READ];
+        let (approvals, uses) =
+            tx.end_snapshot_with(&statements, read_listed(&tx, namespace, &listed)).await?;
+        let deleted_until = log.floor_time.filter(|time| filter.period.is_cut_by(*time));
+        Ok(Page { approvals, uses, rest, log, deleted_until })
     }
 }
 
-async fn page(
+/// The complete approvals and budget uses, each newest first, in one round trip.
+async fn read_listed(
     on: &Lease,
     namespace: &Namespace,
-    filter: &Filter,
-    before: Option<Uuid>,
-    size: usize,
-) -> Result<Page, StoreError> {
-    let log = log::read(on, namespace).await?;
-    // Ids have millisecond precision, so the millisecond in which the period ends is searched too.
-    let end = filter.period.until.map_or(Uuid::max(), |time| first_id(time.as_millisecond() + 1));
-    let before = before.map_or(end, |before| before.min(end));
-    // Fetch one extra approval to find out whether there is another page.
-    let search = PageScan { on, namespace, filter };
-    let ScanResult { mut listed, searched_to } = search.find(before, size + 1).await?;
-    let count = count_within_byte_limit(&listed).min(size);
-    let continues = count < listed.len();
-    listed.truncate(count);
-    let rest = if continues { listed.last().map(|last| last.id) } else { searched_to };
-    let (approvals, uses): (Vec<_>, Vec<_>) = listed.iter().partition(|one| one.state.is_some());
-    let keys: Vec<ApprovalKey> = approvals.iter().map(|one| (namespace.clone(), one.id)).collect();
-    let use_ids: Vec<Uuid> = uses.iter().map(|one| one.id).collect();
-    let approvals =
-        approvals::find(on, &keys, ReadLimit::NONE).await?.into_values().rev().collect();
-    let uses = uses::find(on, namespace, &use_ids).await?;
-    let deleted_until = log.floor_time.filter(|time| filter.period.is_cut_by(*time));
-    Ok(Page { approvals, uses, rest, log, deleted_until })
+    listed: &[ListedApproval],
+) -> Result<(Vec<ApprovalView>, Vec<BudgetUseEvent>), StoreError> {
+    let mut keys: Vec<ApprovalKey> = Vec::new();
+    let mut use_ids = Vec::new();
+    for one in listed {
+        match one.state {
+            Some(_) => keys.push((namespace.clone(), one.id)),
+            None => use_ids.push(one.id),
+        }
+    }
+
+    let (approvals, uses) = tokio::join!(
+        biased;
+        approvals::find(on, &keys, ReadLimit::NONE),
+        uses::find(on, namespace, &use_ids),
+    );
+    Ok((approvals?.into_values().rev().collect(), uses?))
 }
 
 /// The smallest id for a Unix time in milliseconds. Ids start with that time (RFC 9562,

@@ -22,6 +22,7 @@ use crate::workspaces;
 pub(super) mod columns;
 pub(super) mod decode;
 pub mod due;
+pub mod facts;
 pub mod history;
 pub(super) mod lifted_denials;
 pub mod listing;

@@ -62,7 +62,7 @@ const OF_WORKSPACES: &str = listed_uses!(
     ORDER BY u.id DESC LIMIT $4"
 );
 
-const READ: &str = "\
+pub(super) const READ: &str = "\
 SELECT /* read_uses() */ e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
 FROM unnest($2::uuid[]) AS q (id)
 CROSS JOIN LATERAL (

@@ -135,10 +135,12 @@ impl Store {
 
     /// The database's time.
     pub async fn clock(&self) -> Result<Timestamp, StoreError> {
-        let lease = self.reading_connection().await?;
-        let row = lease.row(CLOCK, &[]).await?;
-        Columns::of(&row).get("now")
+        clock(&self.reading_connection().await?).await
     }
+}
+
+pub(crate) async fn clock(on: &Lease) -> Result<Timestamp, StoreError> {
+    Columns::of(&on.row(CLOCK, &[]).await?).get("now")
 }
 
 /// Commits if any row was deleted.

@@ -193,15 +193,19 @@ async fn history_rows(
     user: &CurrentUser,
     found: &Page,
 ) -> Result<Vec<(Uuid, HistoryRow)>, Error> {
-    let mut rows = Vec::new();
-    let requests = inbox.rows(user, &found.approvals).await?;
-    for (approval, row) in found.approvals.iter().zip(requests) {
-        rows.push((approval.id(), HistoryRow::Approval(Box::new(row))));
-    }
-
     let operations: Vec<_> = found.uses.iter().map(BudgetUseEvent::operation).collect();
     let ids: Vec<&str> = operations.iter().map(|one| one.workspace_id.as_str()).collect();
-    let names = inbox.service.workspace_names(&user.caller, &user.namespace, &ids).await?;
+    // Not `try_join!`, which would abandon a statement on its connection.
+    let (requests, names) = tokio::join!(
+        inbox.rows(user, &found.approvals),
+        inbox.service.workspace_names(&user.caller, &user.namespace, &ids),
+    );
+    let names = names?;
+
+    let mut rows = Vec::new();
+    for (approval, row) in found.approvals.iter().zip(requests?) {
+        rows.push((approval.id(), HistoryRow::Approval(Box::new(row))));
+    }
     for event in &found.uses {
         let has_receipt = inbox.service.has_receipts();
         let row = BudgetUseRow::new(event, user, &names, has_receipt);

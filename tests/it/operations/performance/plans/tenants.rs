@@ -7,7 +7,10 @@ use approval_api::{
 use approval_core::approval::Approval;
 use approval_store::{
     Store,
-    approvals::listing::{Filter, Selection},
+    approvals::{
+        facts::FactsQuery,
+        listing::{Filter, Selection},
+    },
 };
 use uuid::Uuid;
 
@@ -109,8 +112,10 @@ async fn earlier_requests_are_found_without_a_scan() {
             request.operation.workspace_id = WorkspaceId::parse("l1").unwrap();
             request.operation.action = Action::parse(action).unwrap();
         });
-        let read = async |store: Store| store.last_approved(&newest).await;
-        assert_eq!(cheaply(&database, read).await.unwrap(), approved.map(Uuid::from_u128));
+        let query = FactsQuery { to_compare: Some(&newest), ..FactsQuery::default() };
+        let read = async |store: Store| store.facts(&newest.request.namespace, &query).await;
+        let facts = cheaply(&database, read).await.unwrap();
+        assert_eq!(facts.last_approved, approved.map(Uuid::from_u128));
         database.execute("ANALYZE").await;
     }
 }

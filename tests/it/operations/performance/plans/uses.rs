@@ -16,6 +16,7 @@ use approval_core::{
 };
 use approval_store::{
     Store,
+    approvals::facts::FactsQuery,
     batch::{LockMode, Subjects},
     endpoints::LEASE,
     passkeys::PasskeyUse,
@@ -82,7 +83,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     database.store().budget_use(&default, unknown).await.unwrap();
     let approval =
         database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
-    database.store().last_approved(&approval).await.unwrap();
+    let query = FactsQuery { to_compare: Some(&approval), ..FactsQuery::default() };
+    database.store().facts(&default, &query).await.unwrap();
     database.store().history(&default, &[&approval.request], 200).await.unwrap();
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();

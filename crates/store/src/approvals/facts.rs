@@ -1,0 +1,78 @@
+//! Reads what a person needs to know about some approvals, besides the approvals themselves.
+
+use std::collections::HashMap;
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::approval::{Approval, Request, history::Ending};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::history;
+use crate::{
+    Store, StoreError,
+    log::retention::clock,
+    workspaces::{NamedPaths, named_paths},
+};
+
+/// Selects the facts to read. Whatever is empty or already known costs no statement.
+#[derive(Default)]
+pub struct FactsQuery<'a> {
+    /// The workspaces whose paths are read.
+    pub workspaces: Vec<WorkspaceId>,
+    /// See [`Store::named_paths`].
+    pub named_levels: usize,
+    /// The pending requests whose history is read.
+    pub pending: Vec<&'a Request>,
+    /// The maximum length of a reason in that history.
+    pub max_quote_chars: usize,
+    /// The approval for which [`Facts::last_approved`] is read.
+    pub to_compare: Option<&'a Approval>,
+    /// The database's time, if the caller has already read it.
+    pub now: Option<Timestamp>,
+}
+
+/// The facts are not filtered by anybody's permissions.
+pub struct Facts {
+    /// The database's time.
+    pub now: Timestamp,
+    pub paths: NamedPaths,
+    /// See [`Store::history`].
+    pub history: HashMap<Uuid, Vec<Ending>>,
+    /// The request for the same workspace and action that was most recently approved or used. Once
+    /// [`FactsQuery::to_compare`] is no longer pending, later ones don't count.
+    pub last_approved: Option<Uuid>,
+}
+
+impl Store {
+    /// Takes one round trip on one connection. Each statement has its own snapshot.
+    pub async fn facts(
+        &self,
+        namespace: &Namespace,
+        query: &FactsQuery<'_>,
+    ) -> Result<Facts, StoreError> {
+        let lease = self.reading_connection().await?;
+        let now = async {
+            match query.now {
+                Some(now) => Ok(now),
+                None => clock(&lease).await,
+            }
+        };
+        let last_approved = async {
+            match query.to_compare {
+                Some(approval) => history::last_approved(&lease, approval).await,
+                None => Ok(None),
+            }
+        };
+
+        // The history comes last, because it takes longest, and a statement's timeout includes its
+        // wait for the earlier ones.
+        let (now, paths, last_approved, history) = tokio::try_join!(
+            biased;
+            now,
+            named_paths(&lease, namespace, &query.workspaces, query.named_levels),
+            last_approved,
+            history::read(&lease, namespace, &query.pending, query.max_quote_chars),
+        )?;
+        Ok(Facts { now, paths, history, last_approved })
+    }
+}
