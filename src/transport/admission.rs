@@ -10,7 +10,7 @@ use approval_engine::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::timeout_header::COMMIT_CUTOFF_SHARE;
+use super::{limits::CallSlot, timeout_header::COMMIT_CUTOFF_SHARE};
 
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -31,6 +31,7 @@ impl Admission {
     pub(super) async fn wait(
         turns: &Turns,
         caller: &Caller,
+        slot: &CallSlot,
         kind: CallKind,
         deadline: Option<Duration>,
         is_larger_than: impl Fn(usize) -> bool,
@@ -48,6 +49,8 @@ impl Admission {
         };
         let start = Instant::now();
         let queue = turns.queue(caller.principal(), class);
+        let must_queue = class == Class::Read && queue.free_turns() == 0;
+        let _queued = if must_queue { Some(slot.queue_read(caller.principal())?) } else { None };
         // Boxed, so that small writes need no memory for it.
         let turn = Box::pin(timeout(max_wait, queue.turn()));
         let turn = turn.await.map_err(|_| Error::TimedOut)?;

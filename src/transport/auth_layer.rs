@@ -103,7 +103,7 @@ impl AuthLayer {
             let caller = &mut authenticated.caller;
             // A `grpc-timeout` here is the client's, not the proxy's.
             let admission =
-                Admission::wait(&self.turns, caller, Rpc::Check.kind(), None, |bytes| {
+                Admission::wait(&self.turns, caller, &slot, Rpc::Check.kind(), None, |bytes| {
                     body.len() > bytes
                 })
                 .await?;
@@ -139,7 +139,7 @@ impl AuthLayer {
 
         let kind = Rpc::from_path(head.uri.path()).ok_or(Error::RoleMissing)?.kind();
         let deadline = timeout_header::in_headers(&head.headers);
-        let admission = Admission::wait(&self.turns, caller, kind, deadline, |bytes| {
+        let admission = Admission::wait(&self.turns, caller, slot, kind, deadline, |bytes| {
             protocol.is_larger_than(&body, bytes)
         })
         .await?;

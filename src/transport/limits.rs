@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::{
     memory::MemoryBudget,
     quota::{Quota, StreamConnections},
-    wait_quota::{WaitQuota, WaitSlot},
+    wait_quota::{QueuedRead, WaitQuota, WaitSlot},
     write_timeout::{self, UnreadTracker},
 };
 
@@ -244,6 +244,15 @@ impl CallSlot {
     /// Lets the call wait for a decision. `None` if too many calls are waiting.
     pub(crate) fn begin_wait(&self, namespace: &Namespace) -> Option<WaitSlot> {
         self.call_limits.waits.take(self.principal.as_ref()?, namespace)
+    }
+
+    /// Lets a read wait for its turn. Fails if the principal would have too few calls left.
+    pub(super) fn queue_read(&self, principal: &Principal) -> Result<QueuedRead, Error> {
+        let calls = self.pool().slots.lock().limit_of(principal);
+        self.call_limits.waits.queue_read(principal, calls).ok_or_else(|| {
+            METRICS.refused_by_principal_limit.inc();
+            Error::TooManyCalls
+        })
     }
 
     /// Marks the response as complete. From now on, the client must read it in time.

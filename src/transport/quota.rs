@@ -42,6 +42,12 @@ impl Quota {
         Ok(())
     }
 
+    /// How many slots a principal can have in all, while the others keep theirs.
+    pub(super) fn limit_of(&self, principal: &Principal) -> usize {
+        let own = self.used.get(principal).copied().unwrap_or_default();
+        self.per_principal.min((own + self.free).div_ceil(2))
+    }
+
     pub(super) fn release(&mut self, principal: &Principal) {
         let Some(own) = self.used.get_mut(principal) else { return };
         self.free += 1;

@@ -1,5 +1,6 @@
-//! Limits the calls that wait for a decision. Each holds its slot for up to a minute, so without
-//! this limit one tenant of a platform could take all calls of the platform's principal.
+//! Limits the calls that hold their slot while they only wait. A call can wait a minute for a
+//! decision, so one tenant of a platform could take all calls of the platform's principal. And
+//! reads that queue for their turn could crowd out the principal's own calls to the gate.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -7,11 +8,13 @@ use approval_api::names::{Namespace, Principal};
 use approval_runtime::telemetry::metrics::METRICS;
 use parking_lot::Mutex;
 
-/// Half of a server's calls may wait, and half of each principal's.
+/// Half of a server's calls may wait for a decision, and half of each principal's. Half of a
+/// principal's calls may be queued reads, and three quarters may be of either kind.
 #[derive(Debug)]
 pub(super) struct WaitQuota {
     server_limit: usize,
-    principal_limit: usize,
+    /// The most calls that one principal can have.
+    principal_calls: usize,
     usage: Mutex<Usage>,
 }
 
@@ -19,6 +22,7 @@ pub(super) struct WaitQuota {
 struct Usage {
     server: Counts,
     by_principal: HashMap<Principal, Counts>,
+    queued_reads: HashMap<Principal, usize>,
 }
 
 #[derive(Debug, Default)]
@@ -48,11 +52,17 @@ impl Counts {
     }
 }
 
+/// How many of a principal's `calls` may wait in one way, while `others` wait in the other way.
+fn waiting_limit(calls: usize, others: usize) -> usize {
+    let both_kinds = calls - calls.div_ceil(4);
+    (calls / 2).min(both_kinds.saturating_sub(others))
+}
+
 impl WaitQuota {
     pub(super) fn new(calls: usize, calls_per_principal: usize) -> Arc<Self> {
         // No principal gets more than half of the server's calls.
-        let principal_limit = calls_per_principal.min(calls.div_ceil(2)) / 2;
-        Arc::new(Self { server_limit: calls / 2, principal_limit, usage: Mutex::default() })
+        let principal_calls = calls_per_principal.min(calls.div_ceil(2));
+        Arc::new(Self { server_limit: calls / 2, principal_calls, usage: Mutex::default() })
     }
 
     pub(super) fn take(
@@ -63,7 +73,8 @@ impl WaitQuota {
         let mut usage = self.usage.lock();
         let unused = Counts::default();
         let own = usage.by_principal.get(principal).unwrap_or(&unused);
-        if !own.has_room(namespace, self.principal_limit)
+        let reads = usage.queued_reads.get(principal).copied().unwrap_or_default();
+        if !own.has_room(namespace, waiting_limit(self.principal_calls, reads))
             || !usage.server.has_room(namespace, self.server_limit)
         {
             return None;
@@ -76,6 +87,40 @@ impl WaitQuota {
             principal: principal.clone(),
             namespace: namespace.clone(),
         })
+    }
+
+    /// `calls` is the principal's current limit, which falls while others use much of the server.
+    pub(super) fn queue_read(
+        self: &Arc<Self>,
+        principal: &Principal,
+        calls: usize,
+    ) -> Option<QueuedRead> {
+        let mut usage = self.usage.lock();
+        let waits = usage.by_principal.get(principal).map_or(0, |own| own.total);
+        let reads = usage.queued_reads.get(principal).copied().unwrap_or_default();
+        if reads >= waiting_limit(calls, waits) {
+            return None;
+        }
+        usage.queued_reads.insert(principal.clone(), reads + 1);
+        Some(QueuedRead { quota: self.clone(), principal: principal.clone() })
+    }
+}
+
+/// Lets one read wait for its turn, until it is dropped.
+#[derive(Debug)]
+pub(super) struct QueuedRead {
+    quota: Arc<WaitQuota>,
+    principal: Principal,
+}
+
+impl Drop for QueuedRead {
+    fn drop(&mut self) {
+        let mut usage = self.quota.usage.lock();
+        let Some(reads) = usage.queued_reads.get_mut(&self.principal) else { return };
+        *reads -= 1;
+        if *reads == 0 {
+            usage.queued_reads.remove(&self.principal);
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{
 mod calls;
 mod pages;
 mod queued;
+mod queued_reads;
 
 const CLASSES: [Class; 4] = [Class::Read, Class::Write, Class::Stream, Class::Emergency];
 
