@@ -6,6 +6,7 @@ mod labels;
 mod lists;
 mod many_namespaces;
 mod plans;
+mod round_trips;
 mod statements_per_call;
 mod vacuum;
 

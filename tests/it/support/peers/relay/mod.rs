@@ -21,10 +21,11 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-pub use self::postgres::CommitAction;
+pub use self::{postgres::CommitAction, round_trips::Trace};
 use crate::harness::{TestServer, request};
 
 mod postgres;
+mod round_trips;
 
 /// Dropping it closes its connections.
 pub struct Relay {

@@ -17,7 +17,7 @@ use tokio::{
 };
 use tokio_postgres::{Config, config::Host};
 
-use super::{Relay, Upstream};
+use super::{Relay, Upstream, round_trips::Tracer};
 use crate::database::label;
 
 /// The length of a message's header. The first message of a session has no type (PostgreSQL
@@ -32,6 +32,7 @@ const BIND: u8 = b'B';
 const UNLISTEN: &[u8] = b"Q\0\0\0\x0fUNLISTEN *\0";
 const ERROR_RESPONSE: u8 = b'E';
 const COMMAND_COMPLETE: u8 = b'C';
+const READY_FOR_QUERY: u8 = b'Z';
 
 /// How the relay handles a COMMIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,7 @@ pub(super) struct Faults {
     unlistens: AtomicBool,
     statement_timeouts: AtomicUsize,
     sessions: Mutex<Vec<SessionLog>>,
+    pub(super) tracer: Tracer,
 }
 
 /// The labels of one session's statements. An unlabelled statement is recorded in full.
@@ -66,7 +68,9 @@ struct SessionLog {
 }
 
 impl SessionLog {
-    fn record(&mut self, message: &[u8]) {
+    /// Returns the statement that the message executes, if any.
+    fn record(&mut self, message: &[u8]) -> Option<&String> {
+        let executed_before = self.executed.len();
         let mut strings = message[HEADER..].split(|byte| *byte == 0).map(String::from_utf8_lossy);
         match (message[0], strings.next(), strings.next()) {
             (QUERY, Some(text), _) => {
@@ -83,6 +87,7 @@ impl SessionLog {
             (BIND, _portal, Some(name)) => self.executed.push(self.prepared[&*name].clone()),
             _ => {}
         }
+        self.executed.get(executed_before)
     }
 
     fn record_parse(&mut self, text: &str) {
@@ -101,6 +106,7 @@ impl Default for Faults {
             unlistens: AtomicBool::new(false),
             statement_timeouts: AtomicUsize::new(0),
             sessions: Mutex::default(),
+            tracer: Tracer::default(),
         }
     }
 }
@@ -191,9 +197,14 @@ pub(super) async fn forward_session(
     let (from_client, to_client) = client.into_split();
     let (from_server, to_server) = UnixStream::connect(socket).await?.into_split();
     let action = Mutex::new(CommitAction::Passed);
+    let session = {
+        let mut sessions = faults.sessions.lock();
+        sessions.push(SessionLog::default());
+        sessions.len() - 1
+    };
     tokio::select! {
-        ended = client_to_server(BufReader::new(from_client), BufWriter::new(to_server), &action, faults) => ended,
-        ended = server_to_client(BufReader::new(from_server), BufWriter::new(to_client), &action, faults) => ended,
+        ended = client_to_server(BufReader::new(from_client), BufWriter::new(to_server), &action, session, faults) => ended,
+        ended = server_to_client(BufReader::new(from_server), BufWriter::new(to_client), &action, session, faults) => ended,
     }
 }
 
@@ -201,17 +212,15 @@ async fn client_to_server(
     mut from: BufReader<impl AsyncRead + Unpin>,
     mut to: impl AsyncWrite + Unpin,
     action: &Mutex<CommitAction>,
+    session: usize,
     faults: &Faults,
 ) -> io::Result<()> {
     // The service does not use TLS here, so a session begins with its startup message.
     let mut message = read(&mut from, STARTUP_HEADER).await?;
-    let session = {
-        let mut sessions = faults.sessions.lock();
-        sessions.push(SessionLog::default());
-        sessions.len() - 1
-    };
     loop {
-        faults.sessions.lock()[session].record(&message);
+        if let Some(statement) = faults.sessions.lock()[session].record(&message) {
+            faults.tracer.record_statement(session, statement);
+        }
         if message[0] == QUERY && message.ends_with(b"COMMIT\0") {
             let chosen = faults.actions.lock()();
             *action.lock() = chosen;
@@ -240,12 +249,16 @@ async fn server_to_client(
     mut from: BufReader<impl AsyncRead + Unpin>,
     mut to: impl AsyncWrite + Unpin,
     action: &Mutex<CommitAction>,
+    session: usize,
     faults: &Faults,
 ) -> io::Result<()> {
     loop {
         let message = read(&mut from, HEADER).await?;
         if message[0] == ERROR_RESPONSE && String::from_utf8_lossy(&message).contains("C57014\0") {
             faults.statement_timeouts.fetch_add(1, Ordering::Relaxed);
+        }
+        if message[0] == READY_FOR_QUERY {
+            faults.tracer.record_response(session).await;
         }
         let action = *action.lock();
         // The responses to the statements that were sent together with the COMMIT come first.
