@@ -48,6 +48,14 @@ impl TreeCheck {
     pub fn new(checkpoints: &[Checkpoint], floor: u64) -> Self {
         let mut checkpoints = checkpoints.to_vec();
         checkpoints.sort_by_key(|checkpoint| Reverse(checkpoint.size));
+
+        // While a vector grows, the allocator keeps its earlier buffers, which doubles the memory.
+        // A size that cannot be reserved is no error, because the tree may be smaller than it says.
+        let signed = checkpoints.first().map_or(0, |largest| largest.size);
+        let retained = usize::try_from(signed.saturating_sub(floor)).unwrap_or(usize::MAX);
+        let mut result = CheckedTree::default();
+        let _ = result.retained_leaves.try_reserve_exact(retained);
+
         let mut check = Self {
             floor,
             size: 0,
@@ -58,7 +66,7 @@ impl TreeCheck {
             stored_roots: Frontier::default(),
             altered_tile_end: None,
             altered_upper_tile: None,
-            result: CheckedTree::default(),
+            result,
         };
         check.compare_with_checkpoints();
         check
@@ -198,6 +206,18 @@ mod tests {
         let checked = check(&leaves(), &[290, 0, 1, 16, 16, 17, 256, 257].map(checkpoint));
         assert_eq!(checked.mismatch, None);
         assert_eq!(checked.retained_leaves, leaves()[250..290]);
+    }
+
+    #[test]
+    fn retained_leaves_are_allocated_once_with_their_final_size() {
+        let checked = check(&leaves(), &[checkpoint(290)]);
+        assert_eq!(checked.retained_leaves.capacity(), 40);
+    }
+
+    #[test]
+    fn checkpoint_too_large_for_the_memory_is_a_mismatch() {
+        let huge = Checkpoint { size: u64::MAX, ..checkpoint(300) };
+        assert_mismatch(check(&leaves(), &[huge]), &format!("1 to {}", u64::MAX));
     }
 
     #[test]
