@@ -3,9 +3,10 @@
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 //! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
-//! `remote` selects the rows with several servers and a database that is 2 ms away, and `counts`
-//! those that count round trips, transactions and buffers. `real` selects calls with tags, team
-//! leads, budgets, series and stops, and `large` what one requester can cost with large requests.
+//! `remote` selects the rows with a distant database, `reads` only the reads among them, and
+//! `counts` those that count round trips, transactions and buffers. `real` selects calls with tags,
+//! team leads, budgets, series and stops, and `large` what one requester can cost with large
+//! requests.
 //! `proofs` selects the bytes that a cycle writes if each call is signed by itself.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
@@ -24,6 +25,7 @@ mod bench;
 mod counts;
 mod large_requests;
 mod proofs;
+mod reads;
 mod real_calls;
 mod remote;
 mod sizing;
@@ -76,6 +78,9 @@ async fn main() {
         }
         if is_selected("remote") {
             remote::compare(&baseline).await;
+        }
+        if is_selected("remote") || is_selected("reads") {
+            reads::compare(&baseline).await;
         }
         return compare(&baseline).await;
     }

@@ -20,7 +20,7 @@ use crate::{
 
 const ROUND_TRIP: Duration = Duration::from_millis(2);
 const CALLERS: usize = 60;
-const ROUNDS: usize = 3;
+pub const ROUNDS: usize = 3;
 
 pub async fn compare(baseline: &Path) {
     let mut builds = [Bench::start().await, Bench::start_build(baseline).await];
@@ -44,20 +44,26 @@ pub async fn compare(baseline: &Path) {
                     figures.push(cycle(bench, &format!("{what} {round}"), tenants).await);
                 }
             }
-            let medians = |value: fn(&Figures) -> f64| {
-                rounds.each_ref().map(|figures| {
-                    let mut values: Vec<f64> = figures.iter().map(value).collect();
-                    values.sort_by(f64::total_cmp);
-                    values[ROUNDS / 2]
-                })
-            };
-            let cpu = medians(|figures| {
-                (figures.database.cpu + figures.database.server_cpu).as_secs_f64() * 1e3
-            });
+            let cpu = medians(&rounds, processor_milliseconds);
             print_row(&format!("processor ms of a cycle; {what}"), cpu);
-            print_row(&format!("cycles a second; {what}"), medians(|figures| figures.per_second));
+            let rates = medians(&rounds, |figures| figures.per_second);
+            print_row(&format!("cycles a second; {what}"), rates);
         }
     }
+}
+
+/// The median of each build's rounds.
+pub fn medians(rounds: &[Vec<Figures>; 2], value: fn(&Figures) -> f64) -> [f64; 2] {
+    rounds.each_ref().map(|figures| {
+        let mut values: Vec<f64> = figures.iter().map(value).collect();
+        values.sort_by(f64::total_cmp);
+        values[values.len() / 2]
+    })
+}
+
+/// Of one call, in the servers and the database together.
+pub fn processor_milliseconds(figures: &Figures) -> f64 {
+    (figures.database.cpu + figures.database.server_cpu).as_secs_f64() * 1e3
 }
 
 pub fn print_row(name: &str, [new, old]: [f64; 2]) {
