@@ -139,3 +139,24 @@ async fn variant_in_another_workspace_is_neither_linked_nor_quoted() {
         }
     }
 }
+
+#[tokio::test]
+async fn variant_elsewhere_in_the_readers_subtree_is_linked() {
+    let service = Service::new().await;
+    let server = ServerBuilder::new(&service.database.url).start().await;
+    let mut call = service::call();
+    let admin = server.caller("admin").await;
+    admin.put_workspace("tree", "").await.unwrap();
+    admin.put_workspace(call.operation.workspace_id.as_str(), "tree").await.unwrap();
+    let revoked = service.hold(call.clone()).await.to_string();
+    server.caller("alice").await.revoke(&revoked, "not today").await.unwrap();
+
+    let Operation { action, context, requested_by, denial_hash, .. } = call.operation;
+    let workspace = WorkspaceId::parse("tree").unwrap();
+    call.operation =
+        Operation { denial_hash, ..Operation::new(workspace, action, context, requested_by, None) };
+    let id = service.hold(call).await.to_string();
+
+    let approval = server.caller("tree-approver").await.get(&id).await.unwrap();
+    assert_eq!(approval.notices()[0].approval_id, revoked);
+}
