@@ -17,7 +17,7 @@ use approval_api::names::{BackendName, OnBehalfOf};
 use approval_core::duration;
 use approval_runtime::{
     admin::{self, Phase, Readiness},
-    logs,
+    listener, logs,
     process::{open_files, stop_signal},
     tls::TlsConfig,
     tls_reload,
@@ -185,11 +185,11 @@ pub async fn run(settings: Settings, authority: Authority) -> Result<ExitCode> {
         None => None,
     };
     let stop = stop_signal()?;
-    let listener = bind(listen).await?;
+    let listener = bind(listen)?;
     let readiness = Readiness::default();
     readiness.set_phase(Phase::Serving);
     if let Some(address) = arguments.admin_listen {
-        let listener = bind(address).await?;
+        let listener = bind(address)?;
         tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
         tokio::spawn(admin::serve(
             listener,
@@ -211,8 +211,8 @@ pub async fn run(settings: Settings, authority: Authority) -> Result<ExitCode> {
     })
 }
 
-async fn bind(address: SocketAddr) -> Result<TcpListener> {
-    TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
+fn bind(address: SocketAddr) -> Result<TcpListener> {
+    listener::bind(address).with_context(|| format!("cannot listen on {address}"))
 }
 
 async fn reload(mut hangups: Signal, gateway: Arc<Gateway>) {

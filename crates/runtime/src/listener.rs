@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::{
         Arc,
@@ -16,7 +16,7 @@ use hyper::body::Bytes;
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
     task::JoinSet,
     time::{Sleep, sleep, timeout},
@@ -39,8 +39,24 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The delay after an `accept` error, for example because the process has too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// Connections that can wait to be accepted. nginx opens one for each stream, so thousands arrive
+/// together after a restart. Linux lowers this to `net.core.somaxconn`, which is 4,096 by default.
+const LISTEN_BACKLOG: u32 = 4096;
+
 /// The current TLS configuration. Changes apply to new connections.
 pub type Tls = watch::Receiver<Arc<ServerConfig>>;
+
+/// Listens like [`TcpListener::bind`], whose backlog is only 128.
+pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // Otherwise a restarted server must wait until its old connections have left TIME_WAIT.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(LISTEN_BACKLOG)
+}
 
 /// Accepts connections. When this is dropped, the socket is closed and handshakes are aborted.
 /// Established connections continue.

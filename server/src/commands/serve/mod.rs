@@ -18,6 +18,7 @@ use approval_inbox::{
 use approval_notify::{Delays, EndpointGroup};
 use approval_runtime::{
     admin::{self, Readiness},
+    listener,
     logs::{self, LogFormat, ServerLog},
     process::{open_files, stop_signal},
     telemetry::{metrics::METRICS, outage::failing},
@@ -172,8 +173,7 @@ pub(super) async fn serve(
 
     let grace = settings.drain_grace;
     let listen = config.server.listen;
-    let listener =
-        TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
+    let listener = listener::bind(listen).with_context(|| format!("cannot listen on {listen}"))?;
     on_listening(listener.local_addr()?).await?;
 
     let mut deadline = Instant::now();
@@ -263,8 +263,8 @@ async fn prepare(
 /// Opens the listener of the inbox page.
 async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Settings> {
     let listen = inbox.listen;
-    let listener = TcpListener::bind(listen).await;
-    let listener = listener.with_context(|| format!("cannot listen on inbox.listen = {listen}"))?;
+    let listener = listener::bind(listen)
+        .with_context(|| format!("cannot listen on inbox.listen = {listen}"))?;
     let login = if inbox.has_passkeys() {
         LoginMethod::Passkeys(Box::new(Passkeys::new(&inbox.public_url)?))
     } else {

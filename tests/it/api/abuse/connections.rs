@@ -4,6 +4,8 @@ use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
 use approval_service::transport::limits::Limits;
+use futures_util::future::join_all;
+use nix::sys::signal::Signal;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -18,6 +20,7 @@ use super::{
 };
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{Caller, TestServer, request},
     poll::eventually,
     server::{LIMITS, ServerBuilder, start, write_deployment},
@@ -151,6 +154,17 @@ async fn probe(endpoint: &Endpoint) -> bool {
         }
         Err(_) => false,
     }
+}
+
+/// After a restart, nginx opens a connection for each stream at once.
+#[tokio::test]
+async fn burst_of_connections_waits_for_a_busy_server() {
+    let Fixture { server, .. } = Fixture::spawn().await;
+    server.signal(Signal::SIGSTOP);
+
+    let burst = join_all((0..300).map(|_| connect(server.address)));
+
+    timeout(Duration::from_secs(30), burst).await.expect("the backlog should hold them all");
 }
 
 /// A process may open fewer files than the configuration has connections.
