@@ -21,7 +21,6 @@ use approval_engine::{
 };
 use approval_runtime::{
     admin::Readiness,
-    connections::UnauthenticatedKind,
     listener::{Listener, Tls},
 };
 use approval_store::Store;
@@ -58,13 +57,6 @@ use crate::{
     },
     urls::PublicUrl,
 };
-
-/// Memory of a call to the health service.
-const HEALTH_CALL_BYTES: usize = 16 * 1024;
-
-/// Memory of a call to reflection. It has a few proto files ready, and keeps the buffer of its
-/// last response, which can have the whole API.
-const REFLECTION_CALL_BYTES: usize = 256 * 1024;
 
 /// The server's database, credentials and limits.
 pub struct Settings {
@@ -265,27 +257,13 @@ fn with_open_services(
     reflection: bool,
 ) -> MetricsService<Routes> {
     let health = health.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES);
-    let mut routes = services.add_service(UnauthenticatedService::new(
-        UnauthenticatedKind::Health,
-        HEALTH_CALL_BYTES,
-        call_limits,
-        health,
-    ));
+    let mut routes = services.add_service(UnauthenticatedService::new(call_limits, health));
     let mut descriptors = vec![DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET];
     if reflection {
         routes = routes
-            .add_service(reflecting(call_limits, reflection::v1()))
-            .add_service(reflecting(call_limits, reflection::v1alpha()));
+            .add_service(UnauthenticatedService::new(call_limits, reflection::v1()))
+            .add_service(UnauthenticatedService::new(call_limits, reflection::v1alpha()));
         descriptors.extend([pb::v1::FILE_DESCRIPTOR_SET, pb::v1alpha::FILE_DESCRIPTOR_SET]);
     }
     MetricsService::new(routes.prepare(), &descriptors)
-}
-
-fn reflecting<S>(call_limits: &CallLimits, service: S) -> UnauthenticatedService<S> {
-    UnauthenticatedService::new(
-        UnauthenticatedKind::Reflection,
-        REFLECTION_CALL_BYTES,
-        call_limits,
-        service,
-    )
 }

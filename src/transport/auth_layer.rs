@@ -13,7 +13,7 @@ use std::{
 };
 
 use approval_api::{
-    names::Namespace,
+    names::{Namespace, Principal},
     proto::{NAMESPACE_KEY, Namespaced},
 };
 use approval_core::error::Error;
@@ -172,7 +172,11 @@ impl AuthLayer {
         let caller = require_role(caller)?;
         let is_stream = call.uri.path() == Rpc::WatchApprovals.path();
         let kind = if is_stream { CallKind::Stream } else { CallKind::Unary };
-        let slot = self.call_limits.take(kind, caller.principal(), &peer.connection)?;
+
+        let principal = caller.principal();
+        let slot = self.call_limits.take(kind, principal, &peer.connection);
+        let slot = slot.inspect_err(|_| log_over_limit(call, principal))?;
+        tracing::debug!(%principal, call = call.uri.path(), "admitted a call");
         Ok(AuthenticatedCall { caller, slot })
     }
 }
@@ -181,8 +185,7 @@ impl AuthLayer {
 /// them.
 fn log_refused(head: &http::request::Parts, error: &Error) {
     static LAST_LOGGED_SECOND: AtomicI64 = AtomicI64::new(0);
-    let now = Timestamp::now().as_second();
-    if *error == Error::Unauthenticated && LAST_LOGGED_SECOND.swap(now, Ordering::Relaxed) != now {
+    if *error == Error::Unauthenticated && is_new_second(&LAST_LOGGED_SECOND) {
         let has_token = head.headers.contains_key(http::header::AUTHORIZATION);
         let peer = head.extensions.get::<Peer>();
         let why = if has_token {
@@ -195,6 +198,20 @@ fn log_refused(head: &http::request::Parts, error: &Error) {
         };
         tracing::info!(call = head.uri.path(), why, "refused a call without a valid credential");
     }
+}
+
+/// Names a principal that has reached a limit, at most once per second.
+fn log_over_limit(head: &http::request::Parts, principal: &Principal) {
+    static LAST_LOGGED_SECOND: AtomicI64 = AtomicI64::new(0);
+    if is_new_second(&LAST_LOGGED_SECOND) {
+        tracing::info!(%principal, call = head.uri.path(), "refused a call at a limit");
+    }
+}
+
+/// Stores the current second, and returns whether it has changed.
+fn is_new_second(last_second: &AtomicI64) -> bool {
+    let now = Timestamp::now().as_second();
+    last_second.swap(now, Ordering::Relaxed) != now
 }
 
 fn require_role(caller: Caller) -> Result<Caller, Error> {

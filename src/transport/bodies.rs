@@ -9,7 +9,7 @@ use std::{
 
 use approval_core::error::Error;
 use http_body_util::BodyExt;
-use tokio::time::timeout;
+use tokio::{sync::oneshot, time::timeout};
 use tonic::{
     Status,
     body::Body,
@@ -25,12 +25,24 @@ pub const MAX_REQUEST_BYTES: usize = 512 * 1024;
 pub(super) const PREFIX_BYTES: usize = 5;
 
 /// The maximum time for a request to arrive after its credential was checked.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes that count as memory of a call until they are dropped.
 struct CountedBytes {
     bytes: Bytes,
     _reserved: ReservedMemory,
+}
+
+/// A part of a response. Its sender closes when the transport has sent or discarded the bytes.
+struct TrackedBytes {
+    bytes: Bytes,
+    _sent: oneshot::Sender<()>,
+}
+
+impl AsRef<[u8]> for TrackedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl AsRef<[u8]> for CountedBytes {
@@ -67,11 +79,8 @@ async fn collect(mut body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
     Ok(Bytes::from_owner(CountedBytes { bytes: bytes.into(), _reserved: reserved }))
 }
 
-/// Reads a refused request over plain HTTP to its end. An HTTP/1.1 connection that closes with
-/// unread bytes is reset, and then the client may never see the response (RFC 9112, section 9.6).
-/// Over HTTP/2 the stream would be reset after the response, which curl 7 treats as a failure.
-pub(super) async fn discard(request: http::Request<Body>) {
-    let mut body = request.into_body();
+/// Reads a request to its end, within the limits on a request's size and time.
+pub(super) async fn discard(mut body: impl http_body::Body<Data = Bytes> + Unpin) {
     let rest = async {
         let mut length = 0;
         while let Some(Ok(frame)) = body.frame().await {
@@ -89,33 +98,63 @@ pub(crate) fn hold_slot(
     response: http::Response<Body>,
     slot: Arc<CallSlot>,
 ) -> http::Response<Body> {
-    response.map(|body| Body::new(CountedResponse { body, slot }))
+    response
+        .map(|body| Body::new(CountedResponse { body, slot, length: 0, unsent: None, end: None }))
 }
 
 struct CountedResponse {
     body: Body,
     slot: Arc<CallSlot>,
+    /// The bytes so far.
+    length: usize,
+    /// Closes when the transport has sent the latest bytes. The response ends only then, because an
+    /// HTTP/2 call cannot be reset after its end, and only closing the connection would free them.
+    unsent: Option<oneshot::Receiver<()>>,
+    /// The body's last result, while it waits for `unsent`.
+    end: Option<NextFrame>,
+}
+
+type NextFrame = Option<Result<http_body::Frame<Bytes>, Status>>;
+
+impl CountedResponse {
+    /// The transport drops the result after it has sent it. It may drop the body much earlier.
+    fn count(&mut self, bytes: Bytes) -> Bytes {
+        self.length += bytes.len();
+        let reserved = self.slot.charge(bytes.len());
+        let bytes = Bytes::from_owner(CountedBytes { bytes, _reserved: reserved });
+        if !self.slot.must_stay_resettable(self.length) {
+            return bytes;
+        }
+
+        let (sent, unsent) = oneshot::channel();
+        self.unsent = Some(unsent);
+        Bytes::from_owner(TrackedBytes { bytes, _sent: sent })
+    }
 }
 
 impl http_body::Body for CountedResponse {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<http_body::Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        // The transport drops the bytes after it has sent them. It may drop the body much earlier.
-        let counted = |bytes: Bytes| {
-            let reserved = self.slot.charge(bytes.len());
-            Bytes::from_owner(CountedBytes { bytes, _reserved: reserved })
-        };
-        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(counted))))
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<NextFrame> {
+        if self.end.is_none() {
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+                Some(Ok(frame)) if frame.is_data() => {
+                    return Poll::Ready(Some(Ok(frame.map_data(|bytes| self.count(bytes)))));
+                }
+                end => self.end = Some(end),
+            }
+        }
+
+        if let Some(unsent) = &mut self.unsent {
+            let _closed = ready!(Pin::new(unsent).poll(cx));
+            self.unsent = None;
+        }
+        Poll::Ready(self.end.take().flatten())
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.unsent.is_none() && self.end.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> http_body::SizeHint {

@@ -32,6 +32,7 @@ use tonic::{
 use tower::ServiceExt;
 
 use super::{
+    abandoned_request::DiscardOnDrop,
     limits::{Burst, CallLimits},
     write_timeout,
 };
@@ -42,7 +43,8 @@ const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// The HTTP/1.1 timeout for a request's headers, measured from the previous response.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The maximum number of streams on one connection. Clients queue further calls.
+/// The maximum number of streams on one connection. Clients queue further calls, and load balancers
+/// open another connection.
 const MAX_STREAMS: u32 = 1024;
 
 /// The HTTP/2 flow control window of a stream, in bytes. This is the default of RFC 9113,
@@ -54,10 +56,13 @@ const STREAM_WINDOW_BYTES: u32 = 65_535;
 const CONNECTION_WINDOW_BYTES: u32 = 512 * MAX_STREAMS;
 
 /// Streams that a client may open and reset before the server has seen them. Beyond that, the
-/// connection is closed (CVE-2023-44487).
-const MAX_CLIENT_RESETS: usize = 20;
+/// connection is closed (CVE-2023-44487). A load balancer must be able to cancel all its calls at
+/// once.
+const MAX_CLIENT_RESETS: usize = MAX_STREAMS as usize;
 
-/// Streams that the server may reset because of protocol errors before it closes the connection.
+/// Streams that the server may reset because of protocol errors before it closes the connection
+/// (CVE-2025-8671). h2 also counts the streams that it refuses beyond [`MAX_STREAMS`]. A load
+/// balancer writes its own frames, so its clients cannot cause either.
 const MAX_ERROR_RESETS: usize = 256;
 
 /// Serves connections until `draining` is cancelled, and then finishes the calls in progress. It
@@ -115,23 +120,32 @@ async fn serve_one<S>(
     let peer = connection.peer().clone();
     let started_calls = connection.started_calls();
     let counter = started_calls.clone();
+    let is_http2 = connection.is_http2();
     let service = service_fn(move |request: http::Request<Incoming>| {
         counter.fetch_add(1, Ordering::Relaxed);
-        let mut request = request.map(Body::new);
+        let mut request = request.map(|body| {
+            if is_http2 {
+                Body::new(DiscardOnDrop::new(body, peer.connection.clone()))
+            } else {
+                Body::new(body)
+            }
+        });
         request.extensions_mut().insert(peer.clone());
         service.clone().oneshot(request)
     });
 
     let certificate = connection.peer().certificate.clone();
+    let going_away = connection.peer().connection.going_away().clone();
     let stopping = async {
         tokio::select! {
             () = draining.cancelled() => {}
+            () = going_away.cancelled() => {}
             // Only a new handshake can present the renewed certificate.
             Some(()) = OptionFuture::from(certificate.as_deref().map(Certificate::expired)) => {}
         }
     };
 
-    let ended = if connection.is_http2() {
+    let ended = if is_http2 {
         let serving = builder.serve_connection(TokioIo::new(connection), service);
         run(serving, http2::Connection::graceful_shutdown, stopping, burst, started_calls).await
     } else {

@@ -12,15 +12,16 @@ use std::{
 use approval_api::names::{Namespace, Principal};
 use approval_core::error::Error;
 use approval_runtime::{
-    connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
+    connections::{BusyGuard, ConnectionHandle},
     telemetry::metrics::METRICS,
 };
-use futures_util::future::AbortHandle;
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    memory::MemoryBudget,
+    memory::{Holder, MemoryBudget},
     quota::{Quota, StreamConnections},
+    unauthenticated_quota::{UnauthenticatedKind, UnauthenticatedQuota},
     wait_quota::{QueuedRead, WaitQuota, WaitSlot},
     write_timeout::{self, UnreadTracker},
 };
@@ -65,6 +66,7 @@ pub(crate) struct CallLimits {
     streams: Arc<Pool>,
     stream_connections: Arc<Mutex<StreamConnections>>,
     waits: Arc<WaitQuota>,
+    unauthenticated: Arc<UnauthenticatedQuota>,
     unread: UnreadTracker,
 }
 
@@ -96,6 +98,7 @@ impl CallLimits {
             streams: Pool::new(streams, limits.memory / 2),
             stream_connections: Arc::new(Mutex::new(StreamConnections::new(limits.connections))),
             waits: WaitQuota::new(limits.calls, limits.calls_per_principal),
+            unauthenticated: Arc::new(UnauthenticatedQuota::new(limits.connections)),
             unread: UnreadTracker::new(limits.write_timeout),
         }
     }
@@ -113,7 +116,8 @@ impl CallLimits {
             let added = self.stream_connections.lock().add_stream(principal, connection);
             added.inspect_err(|_| slots.lock().release(principal))?;
         }
-        Ok(self.slot(kind, Some(principal.clone()), connection, Some(connection.busy()), None))
+        let busy = Some(connection.busy());
+        Ok(Arc::new(self.slot(kind, Some(principal.clone()), connection, busy, None)))
     }
 
     /// Returns a slot outside the limits on calls. It counts memory, but does not protect its
@@ -125,7 +129,7 @@ impl CallLimits {
     ) -> Arc<CallSlot> {
         let slot = self.slot(CallKind::Unary, principal.cloned(), connection, None, None);
         slot.released.store(true, Ordering::Relaxed);
-        slot
+        Arc::new(slot)
     }
 
     fn pool(&self, kind: CallKind) -> &Pool {
@@ -135,16 +139,23 @@ impl CallLimits {
         }
     }
 
-    /// Returns a slot for a call without a credential, and counts this much memory until it ends.
-    pub(crate) fn take_unauthenticated(
+    /// Returns a slot for a call without a credential, and counts its memory until it ends. Fails
+    /// with [`Error::Overloaded`] if there are too many of its kind, or no memory is left.
+    pub(super) fn take_unauthenticated(
         &self,
-        call: UnauthenticatedCall,
-        bytes: usize,
-    ) -> Arc<CallSlot> {
-        let connection = call.connection().clone();
-        let slot = self.slot(CallKind::Unary, None, &connection, None, Some(call));
-        slot.count(bytes);
-        slot
+        kind: UnauthenticatedKind,
+        connection: &Arc<ConnectionHandle>,
+    ) -> Result<Arc<CallSlot>, Error> {
+        let permit = self.unauthenticated.take(kind)?;
+        let is_health_check = kind == UnauthenticatedKind::HealthCheck;
+        if !is_health_check && !self.calls.memory.lock().has_room(&None, kind.bytes()) {
+            return Err(Error::Overloaded);
+        }
+
+        let mut slot = self.slot(CallKind::Unary, None, connection, None, permit);
+        slot.holder.is_unlimited = is_health_check;
+        slot.count(kind.bytes());
+        Ok(Arc::new(slot))
     }
 
     fn slot(
@@ -153,28 +164,27 @@ impl CallLimits {
         principal: Option<Principal>,
         connection: &Arc<ConnectionHandle>,
         busy: Option<BusyGuard>,
-        unauthenticated: Option<UnauthenticatedCall>,
-    ) -> Arc<CallSlot> {
-        Arc::new(CallSlot {
+        unauthenticated: Option<OwnedSemaphorePermit>,
+    ) -> CallSlot {
+        CallSlot {
             call_limits: self.clone(),
             kind,
             principal,
             namespace: OnceLock::new(),
-            connection: connection.clone(),
+            holder: Holder::new(connection, write_timeout::current_task()),
             released: AtomicBool::new(false),
             held: Mutex::default(),
             unread: OnceLock::new(),
-            task: (kind == CallKind::Stream).then(write_timeout::current_task).flatten(),
             _busy: busy,
             _unauthenticated: unauthenticated,
-        })
+        }
     }
 
     /// The memory for calls that arrive together on a connection.
     pub(crate) fn burst(&self, connection: &Arc<ConnectionHandle>) -> Burst {
         Burst {
             calls: self.calls.clone(),
-            connection: connection.clone(),
+            holder: Holder::new(connection, None),
             largest: UNCOUNTED_BURST_CALLS,
         }
     }
@@ -193,15 +203,13 @@ pub struct CallSlot {
     principal: Option<Principal>,
     /// The namespace of the call's request, once a handler has read it.
     pub(crate) namespace: OnceLock<Namespace>,
-    connection: Arc<ConnectionHandle>,
+    holder: Holder,
     released: AtomicBool,
     /// Memory, in bytes.
     held: Mutex<usize>,
     unread: OnceLock<write_timeout::UnreadResponse>,
-    /// The task that sends a stream.
-    task: Option<AbortHandle>,
     _busy: Option<BusyGuard>,
-    _unauthenticated: Option<UnauthenticatedCall>,
+    _unauthenticated: Option<OwnedSemaphorePermit>,
 }
 
 impl CallSlot {
@@ -227,7 +235,7 @@ impl CallSlot {
         let mut held = self.held.lock();
         let more = self.counted(*held + bytes) - self.counted(*held);
         if more > 0 {
-            self.pool().memory.lock().add(&self.principal, &self.connection, more);
+            self.pool().memory.lock().add(&self.principal, &self.holder, more);
         }
         *held += bytes;
     }
@@ -236,7 +244,7 @@ impl CallSlot {
         let mut held = self.held.lock();
         let less = self.counted(*held) - self.counted(*held - bytes);
         if less > 0 {
-            self.pool().memory.lock().remove(&self.principal, &self.connection, less);
+            self.pool().memory.lock().remove(&self.principal, &self.holder, less);
         }
         *held -= bytes;
     }
@@ -257,8 +265,15 @@ impl CallSlot {
 
     /// Marks the response as complete. From now on, the client must read it in time.
     pub fn complete(&self) {
-        self.unread
-            .get_or_init(|| self.call_limits.unread.add(&self.connection, self.task.clone()));
+        let Holder { connection, task, .. } = &self.holder;
+        self.unread.get_or_init(|| self.call_limits.unread.add(connection, task.clone()));
+    }
+
+    /// Whether the server may have to reset this call to free a response of this many bytes. A
+    /// smaller response fits the flow control window of any real client, and its end should share a
+    /// packet with it.
+    pub(super) fn must_stay_resettable(&self, response_bytes: usize) -> bool {
+        self.holder.task.is_some() && self.counted(response_bytes) > 0
     }
 
     /// Frees the slot before the response has been sent.
@@ -277,7 +292,7 @@ impl CallSlot {
     fn counted(&self, bytes: usize) -> usize {
         match self.principal {
             Some(_) => bytes.saturating_sub(UNCOUNTED_BYTES_PER_CALL),
-            // The number of these calls has no limit.
+            // Only their memory limits the number of health checks and pages.
             None => bytes,
         }
     }
@@ -287,7 +302,7 @@ impl Drop for CallSlot {
     fn drop(&mut self) {
         self.release();
         if self.kind == CallKind::Stream {
-            self.call_limits.stream_connections.lock().remove_stream(&self.connection);
+            self.call_limits.stream_connections.lock().remove_stream(&self.holder.connection);
         }
         let held = *self.held.lock();
         self.uncount(held);
@@ -299,7 +314,7 @@ impl Drop for CallSlot {
 #[derive(Debug)]
 pub(crate) struct Burst {
     calls: Arc<Pool>,
-    connection: Arc<ConnectionHandle>,
+    holder: Holder,
     largest: usize,
 }
 
@@ -308,7 +323,7 @@ impl Burst {
     pub(crate) fn record(&mut self, arrived: usize) {
         if arrived > self.largest {
             let more = (arrived - self.largest) * BYTES_PER_QUEUED_CALL;
-            self.calls.memory.lock().add(&None, &self.connection, more);
+            self.calls.memory.lock().add(&None, &self.holder, more);
             self.largest = arrived;
         }
     }
@@ -317,7 +332,7 @@ impl Burst {
 impl Drop for Burst {
     fn drop(&mut self) {
         let bytes = (self.largest - UNCOUNTED_BURST_CALLS) * BYTES_PER_QUEUED_CALL;
-        self.calls.memory.lock().remove(&None, &self.connection, bytes);
+        self.calls.memory.lock().remove(&None, &self.holder, bytes);
     }
 }
 

@@ -1,19 +1,28 @@
 //! Memory that clients occupy with requests, unread responses and subscriptions.
 //!
-//! When it is used up, the server penalises the principal that holds the most. It refuses its
-//! requests, and closes its connections if others need the memory. That way it disconnects clients
-//! that do not read, and everyone else can keep working.
+//! When it is used up, the server penalises the principal that holds the most. It refuses that
+//! principal's requests, and resets its calls if others need the memory. Their connection stays
+//! open, because it may be a load balancer's, which carries everybody's calls.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use approval_api::names::Principal;
 use approval_runtime::connections::ConnectionHandle;
+use futures_util::future::AbortHandle;
 
-/// The memory of each principal on each of its connections, in bytes.
+/// The memory of each principal's calls, in bytes.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
     limit: usize,
-    held: usize,
+    /// Without the memory of evicted holders, which is about to be freed.
+    active: usize,
     by_principal: HashMap<Option<Principal>, PrincipalUsage>,
 }
 
@@ -21,98 +30,145 @@ pub(crate) struct MemoryBudget {
 #[derive(Debug, Default)]
 struct PrincipalUsage {
     held: usize,
-    /// By the connection's address.
-    connections: HashMap<usize, (usize, Arc<ConnectionHandle>)>,
+    /// The part of `held` that evicted holders have not freed yet. A client that doesn't read its
+    /// socket can delay that, so this part still counts against its own principal.
+    evicted: usize,
+    /// By the holder's id.
+    holdings: HashMap<u64, Holding>,
+}
+
+#[derive(Debug)]
+struct Holding {
+    holder: Holder,
+    bytes: usize,
+    is_evicted: bool,
+}
+
+/// A call or a connection that holds memory, and the means to end it.
+#[derive(Clone, Debug)]
+pub(super) struct Holder {
+    id: u64,
+    pub(super) connection: Arc<ConnectionHandle>,
+    /// Resets an HTTP/2 call. Without it, only closing the connection frees the memory.
+    pub(super) task: Option<AbortHandle>,
+    /// Whether only their memory limits the number of such calls.
+    pub(super) is_unlimited: bool,
+}
+
+impl Holder {
+    pub(super) fn new(connection: &Arc<ConnectionHandle>, task: Option<AbortHandle>) -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        Self { id, connection: connection.clone(), task, is_unlimited: false }
+    }
+
+    /// The task that an eviction aborts. `None` if it closes the connection.
+    ///
+    /// A client that doesn't read its socket can delay a reset, and unlimited calls would pile up
+    /// meanwhile. So their connection is closed instead, unless others may share it.
+    fn task_to_abort(&self) -> Option<&AbortHandle> {
+        self.task.as_ref().filter(|_| !self.is_unlimited || self.connection.is_authenticated())
+    }
+
+    /// Whether evicting it closes a connection that callers with a credential use.
+    fn eviction_affects_others(&self) -> bool {
+        self.task.is_none() && self.connection.is_authenticated()
+    }
+}
+
+impl PrincipalUsage {
+    fn active(&self) -> usize {
+        self.held - self.evicted
+    }
 }
 
 impl MemoryBudget {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, held: 0, by_principal: HashMap::new() }
+        Self { limit, active: 0, by_principal: HashMap::new() }
     }
 
-    /// Whether a principal may use more memory. If others use more, their connections are closed
-    /// first.
+    /// Whether a principal may use more memory. If others use more, their calls are evicted first.
     pub(crate) fn has_room(&mut self, principal: &Option<Principal>, bytes: usize) -> bool {
-        let own = self.by_principal.get(principal).map_or(0, |share| share.held);
-        while self.held + bytes > self.limit {
-            if self.by_principal.values().all(|share| share.held <= own + bytes) {
+        let usage = self.by_principal.get(principal);
+        let own = usage.map_or(0, |usage| usage.held);
+        let own_evicted = usage.map_or(0, |usage| usage.evicted);
+
+        while self.active + own_evicted + bytes > self.limit {
+            if self.by_principal.values().all(|usage| usage.active() <= own + bytes) {
                 return false;
             }
-            self.close_largest();
+            self.evict_largest();
         }
         true
     }
 
     /// Counts memory that is in use already. The largest user is evicted, even if it is the same
     /// principal.
-    pub(crate) fn add(
-        &mut self,
-        principal: &Option<Principal>,
-        connection: &Arc<ConnectionHandle>,
-        bytes: usize,
-    ) {
-        while self.held > 0 && self.held + bytes > self.limit {
-            self.close_largest();
+    pub(super) fn add(&mut self, principal: &Option<Principal>, holder: &Holder, bytes: usize) {
+        while self.active > 0 && self.active + bytes > self.limit {
+            self.evict_largest();
         }
-        self.held += bytes;
-        let share = self.by_principal.entry(principal.clone()).or_default();
-        share.held += bytes;
-        share
-            .connections
-            .entry(address(connection))
-            .or_insert_with(|| (0, connection.clone()))
-            .0 += bytes;
+
+        let usage = self.by_principal.entry(principal.clone()).or_default();
+        let holding = usage.holdings.entry(holder.id).or_insert_with(|| Holding {
+            holder: holder.clone(),
+            bytes: 0,
+            is_evicted: false,
+        });
+        holding.bytes += bytes;
+        usage.held += bytes;
+        if holding.is_evicted {
+            usage.evicted += bytes;
+        } else {
+            self.active += bytes;
+        }
     }
 
-    /// Frees memory. A closed connection's memory was freed when it was closed.
-    pub(crate) fn remove(
-        &mut self,
-        principal: &Option<Principal>,
-        connection: &Arc<ConnectionHandle>,
-        bytes: usize,
-    ) {
-        let Some(share) = self.by_principal.get_mut(principal) else { return };
-        let Some((on_connection, _)) = share.connections.get_mut(&address(connection)) else {
-            return;
-        };
-        let bytes = bytes.min(*on_connection);
-        *on_connection -= bytes;
-        if *on_connection == 0 {
-            share.connections.remove(&address(connection));
+    /// Frees memory that [`Self::add`] has counted.
+    pub(super) fn remove(&mut self, principal: &Option<Principal>, holder: &Holder, bytes: usize) {
+        let Some(usage) = self.by_principal.get_mut(principal) else { return };
+        let Some(holding) = usage.holdings.get_mut(&holder.id) else { return };
+
+        holding.bytes -= bytes;
+        usage.held -= bytes;
+        if holding.is_evicted {
+            usage.evicted -= bytes;
+        } else {
+            self.active -= bytes;
         }
-        share.held -= bytes;
-        self.held -= bytes;
-        if share.held == 0 {
+
+        if holding.bytes == 0 {
+            usage.holdings.remove(&holder.id);
+        }
+        if usage.held == 0 {
             self.by_principal.remove(principal);
         }
     }
 
-    /// Closes a connection of the principal that holds most memory. Unauthenticated connections
-    /// come first, and then the largest.
-    fn close_largest(&mut self) {
-        let largest = self.by_principal.iter().max_by_key(|(_, share)| share.held);
-        let largest = largest.and_then(|(principal, share)| {
-            let (held, connection) = share
-                .connections
-                .values()
-                .max_by_key(|(held, connection)| (!connection.is_authenticated(), *held))?;
-            Some((principal.clone(), *held, connection.clone()))
+    /// Evicts one holder of the principal that uses most memory: the largest, and of equal ones the
+    /// oldest. A connection that others may share comes last.
+    fn evict_largest(&mut self) {
+        let largest = self.by_principal.iter_mut().max_by_key(|(_, usage)| usage.active());
+        let Some((principal, usage)) = largest else { return };
+        let candidates = usage.holdings.values_mut().filter(|holding| !holding.is_evicted);
+        let victim = candidates.max_by_key(|Holding { holder, bytes, .. }| {
+            (!holder.eviction_affects_others(), *bytes, Reverse(holder.id))
         });
-        let Some((principal, held, connection)) = largest else { return };
+        let Some(Holding { holder, bytes, is_evicted }) = victim else { return };
 
-        let name = principal.as_ref().map(tracing::field::display);
-        tracing::info!(
-            principal = name,
-            held,
-            "closed a connection to free the memory of its requests and unread responses"
-        );
-        connection.close();
-        self.remove(&principal, &connection, held);
+        *is_evicted = true;
+        usage.evicted += *bytes;
+        self.active -= *bytes;
+
+        let principal = principal.as_ref().map(tracing::field::display);
+        if let Some(task) = holder.task_to_abort() {
+            tracing::info!(principal, bytes, "reset a call to free its memory");
+            task.abort();
+        } else if !holder.connection.closing().is_cancelled() {
+            tracing::info!(principal, bytes, "closed a connection to free its memory");
+            holder.connection.close();
+        }
     }
-}
-
-pub(super) fn address(connection: &Arc<ConnectionHandle>) -> usize {
-    Arc::as_ptr(connection).addr()
 }
 
 #[cfg(test)]
@@ -124,9 +180,26 @@ mod tests {
 
     const UNAUTHENTICATED: Option<Principal> = None;
 
-    fn slots() -> [ConnectionSlot; 3] {
-        let connections = Connections::new(3);
-        [(); 3].map(|()| connections.slot().unwrap())
+    fn principal(name: &str) -> Option<Principal> {
+        Some(example_principal(name))
+    }
+
+    fn anonymous_connection() -> ConnectionSlot {
+        Connections::new(1).slot().unwrap()
+    }
+
+    fn authenticated_connection() -> ConnectionSlot {
+        let slot = anonymous_connection();
+        drop(slot.connection().busy());
+        slot
+    }
+
+    fn http2_call(slot: &ConnectionSlot) -> Holder {
+        Holder::new(slot.connection(), Some(AbortHandle::new_pair().0))
+    }
+
+    fn is_reset(call: &Holder) -> bool {
+        call.task.as_ref().unwrap().is_aborted()
     }
 
     fn is_closed(slot: &ConnectionSlot) -> bool {
@@ -134,44 +207,93 @@ mod tests {
     }
 
     #[test]
-    fn largest_memory_user_is_refused_and_evicted_for_others() {
-        let [alice, bob] = ["alice", "bob"].map(|name| Some(example_principal(name)));
-        let [small, large, bobs] = slots();
+    fn largest_user_is_refused() {
+        let balancer = authenticated_connection();
+        let call = http2_call(&balancer);
         let mut memory = MemoryBudget::new(100);
-        memory.add(&alice, small.connection(), 30);
-        memory.add(&alice, large.connection(), 50);
-        memory.add(&UNAUTHENTICATED, bobs.connection(), 10);
-        assert!(!memory.has_room(&alice, 20), "she holds most");
-        assert!(memory.has_room(&alice, 10));
-        assert!(!is_closed(&large));
-        assert!(memory.has_room(&bob, 20));
-        assert!(is_closed(&large) && !is_closed(&small) && !is_closed(&bobs));
-        assert_eq!(memory.held, 40);
-        // The connection's calls finish later.
-        memory.remove(&alice, large.connection(), 50);
-        assert_eq!(memory.held, 40);
+        memory.add(&principal("alice"), &call, 90);
+
+        assert!(memory.has_room(&principal("alice"), 10));
+        assert!(!memory.has_room(&principal("alice"), 11));
+        assert!(!is_reset(&call));
     }
 
     #[test]
-    fn unauthenticated_connections_are_evicted_first() {
-        let [proxy, unknown, _] = slots();
-        drop(proxy.connection().busy());
+    fn largest_users_largest_call_is_reset_for_others() {
+        let balancer = authenticated_connection();
+        let small = http2_call(&balancer);
+        let large = http2_call(&balancer);
         let mut memory = MemoryBudget::new(100);
-        memory.add(&UNAUTHENTICATED, proxy.connection(), 60);
-        memory.add(&UNAUTHENTICATED, unknown.connection(), 30);
-        assert!(memory.has_room(&Some(example_principal("alice")), 20));
-        assert!(is_closed(&unknown) && !is_closed(&proxy));
+        memory.add(&principal("alice"), &small, 40);
+        memory.add(&principal("alice"), &large, 50);
+
+        assert!(memory.has_room(&principal("bob"), 20));
+
+        assert!(is_reset(&large));
+        assert!(!is_reset(&small));
+        assert!(!is_closed(&balancer));
+    }
+
+    #[test]
+    fn evicted_memory_counts_against_its_principal_until_it_is_freed() {
+        let balancer = authenticated_connection();
+        let stuck = http2_call(&balancer);
+        let mut memory = MemoryBudget::new(100);
+        memory.add(&principal("alice"), &stuck, 90);
+        assert!(memory.has_room(&principal("bob"), 20));
+
+        assert!(!memory.has_room(&principal("alice"), 20));
+
+        memory.remove(&principal("alice"), &stuck, 90);
+        assert!(memory.has_room(&principal("alice"), 20));
+    }
+
+    #[test]
+    fn http1_call_is_evicted_with_its_connection() {
+        let connection = authenticated_connection();
+        let mut memory = MemoryBudget::new(100);
+        memory.add(&principal("alice"), &Holder::new(connection.connection(), None), 90);
+
+        assert!(memory.has_room(&principal("bob"), 20));
+
+        assert!(is_closed(&connection));
+    }
+
+    #[test]
+    fn balancers_own_memory_is_evicted_last() {
+        let balancer = authenticated_connection();
+        let stranger = anonymous_connection();
+        let health_watch = http2_call(&balancer);
+        let mut memory = MemoryBudget::new(100);
+        memory.add(&UNAUTHENTICATED, &Holder::new(balancer.connection(), None), 60);
+        memory.add(&UNAUTHENTICATED, &Holder::new(stranger.connection(), None), 30);
+        memory.add(&UNAUTHENTICATED, &health_watch, 10);
+
+        assert!(memory.has_room(&principal("alice"), 35));
+
+        assert!(is_closed(&stranger));
+        assert!(is_reset(&health_watch));
+        assert!(!is_closed(&balancer));
     }
 
     #[test]
     fn memory_in_use_is_counted_even_over_the_limit() {
-        let alice = Some(example_principal("alice"));
-        let [first, second, _] = slots();
+        let alice = principal("alice");
+        let balancer = authenticated_connection();
+        let first = http2_call(&balancer);
+        let second = http2_call(&balancer);
         let mut memory = MemoryBudget::new(100);
-        memory.add(&alice, first.connection(), 90);
-        memory.add(&alice, second.connection(), 200);
-        assert!(is_closed(&first) && !is_closed(&second));
-        memory.remove(&alice, second.connection(), 200);
-        assert_eq!((memory.held, memory.by_principal.len()), (0, 0));
+        memory.add(&alice, &first, 90);
+
+        memory.add(&alice, &second, 200);
+
+        assert!(is_reset(&first));
+        assert!(!is_reset(&second));
+        assert_eq!(memory.active, 200);
+
+        memory.remove(&alice, &first, 90);
+        memory.remove(&alice, &second, 200);
+        assert_eq!(memory.active, 0);
+        assert!(memory.by_principal.is_empty());
     }
 }

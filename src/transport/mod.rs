@@ -7,10 +7,10 @@
 //! | `limits.connections`; idle connections are evicted ([`connections`]) | connections that do nothing | `connections` |
 //! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/it/api/credentials/tls/handshakes.rs` |
 //! | a response to a ping (`grpc_server`) | clients whose machine has failed | `connections` |
-//! | 20 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
+//! | 1,024 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
 //! | 16 KiB of headers, 1,024 streams, 64 KiB on a stream (`grpc_server`) | endless headers and requests | `frames` |
 //! | 1,000 calls that have not begun (`grpc_server`), and their memory ([`limits`]) | calls faster than the server can refuse them | `memory` |
-//! | 16 health calls and 32 reflection calls on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
+//! | a health watcher for each connection, and 128 reflection calls (`unauthenticated_quota`) | floods of anonymous calls | `unauthenticated` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
 //! | turns for each principal (`admission`) | one principal whose calls delay all others | `tests/it/api/admission/mod.rs` |
 //! | half of those calls may wait (`wait_quota`) | one tenant whose waiting calls take all slots | `tests/it/api/permissions/stuck_tenant.rs` |
@@ -21,9 +21,13 @@
 //! | 60 s to read a response (`write_timeout`) | clients that stop reading | `answers` |
 //! | a deadline for each call (`deadline`) | work for disconnected clients | `calls` |
 //!
+//! A load balancer puts all its clients on one connection, so a limit refuses or resets a call
+//! wherever it can, and leaves the connection open. The tests in `shared_connection` show that.
+//!
 //! [`connections`]: approval_runtime::connections
 //! [`listener`]: approval_runtime::listener
 
+mod abandoned_request;
 mod admission;
 pub mod auth_layer;
 pub mod bodies;
@@ -40,5 +44,6 @@ mod quota;
 pub(crate) mod reflection;
 pub mod timeout_header;
 pub(crate) mod unauthenticated;
+mod unauthenticated_quota;
 mod wait_quota;
 mod write_timeout;

@@ -6,10 +6,9 @@ use approval_api::names::Principal;
 use approval_core::error::Error;
 use approval_runtime::{connections::ConnectionHandle, telemetry::metrics::METRICS};
 
-use super::memory::address;
-
-/// HTTP/2 allows a connection 1,024 streams. The rest stay free for other calls, which the client
-/// would otherwise queue for ever.
+/// HTTP/2 allows a connection 1,024 calls and streams, and a client queues further ones, behind
+/// streams for ever. So a connection with more streams than this gets a graceful GOAWAY: its
+/// streams continue, and the client or load balancer opens a new connection for its next calls.
 const MAX_STREAMS_PER_CONNECTION: usize = 1_000;
 
 /// A number of slots that principals share.
@@ -79,11 +78,12 @@ impl StreamConnections {
         connection: &Arc<ConnectionHandle>,
     ) -> Result<(), Error> {
         match self.streams.get_mut(&address(connection)) {
-            Some((_, MAX_STREAMS_PER_CONNECTION)) => {
-                METRICS.refused_by_principal_limit.inc();
-                return Err(Error::TooManyCalls);
+            Some((_, streams)) => {
+                *streams += 1;
+                if *streams > MAX_STREAMS_PER_CONNECTION {
+                    connection.going_away().cancel();
+                }
             }
-            Some((_, streams)) => *streams += 1,
             None => {
                 self.quota.take(principal)?;
                 self.streams.insert(address(connection), (principal.clone(), 1));
@@ -100,4 +100,8 @@ impl StreamConnections {
             self.streams.remove(&address(connection));
         }
     }
+}
+
+fn address(connection: &Arc<ConnectionHandle>) -> usize {
+    Arc::as_ptr(connection).addr()
 }

@@ -1,5 +1,4 @@
-//! Health and reflection, which need no credential. Each connection may have only a few such calls,
-//! and all connections together share a part of the memory.
+//! Health and reflection, which need no credential.
 
 use std::{
     convert::Infallible,
@@ -8,37 +7,30 @@ use std::{
 };
 
 use approval_core::error::Error;
-use approval_runtime::{connections::UnauthenticatedKind, listener::Peer};
+use approval_runtime::{listener::Peer, telemetry::metrics::METRICS};
+use tokio::time::timeout;
 use tonic::{
     body::Body,
     codegen::{Service, http},
     server::NamedService,
 };
 
-use super::limits::CallLimits;
+use super::{limits::CallLimits, unauthenticated_quota::UnauthenticatedKind};
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// The largest request, in bytes. It holds one name.
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 * 1024;
 
-/// A service without authentication, with a low concurrency limit.
+/// A service without authentication, behind the limits for its kind of call.
 #[derive(Clone, Debug)]
 pub(crate) struct UnauthenticatedService<S> {
     service: S,
     call_limits: CallLimits,
-    kind: UnauthenticatedKind,
-    /// Memory that a call uses until it ends, without its responses.
-    bytes: usize,
 }
 
 impl<S> UnauthenticatedService<S> {
-    pub(crate) fn new(
-        kind: UnauthenticatedKind,
-        bytes: usize,
-        call_limits: &CallLimits,
-        service: S,
-    ) -> Self {
-        Self { service, call_limits: call_limits.clone(), kind, bytes }
+    pub(crate) fn new(call_limits: &CallLimits, service: S) -> Self {
+        Self { service, call_limits: call_limits.clone() }
     }
 }
 
@@ -56,14 +48,24 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let peer = request.extensions().get::<Peer>();
-        match peer.and_then(|peer| peer.connection.unauthenticated_call(self.kind)) {
-            Some(call) => {
-                let slot = self.call_limits.take_unauthenticated(call, self.bytes);
+        let kind = UnauthenticatedKind::from_path(request.uri().path());
+        let peer = request.extensions().get::<Peer>().ok_or(Error::Unauthenticated);
+
+        match peer.and_then(|peer| self.call_limits.take_unauthenticated(kind, &peer.connection)) {
+            Ok(slot) => {
                 let response = self.service.call(request);
-                Box::pin(async move { Ok(bodies::hold_slot(response.await?, slot)) })
+                Box::pin(async move {
+                    // These services respond as soon as they have the request.
+                    Ok(match timeout(bodies::RECEIVE_TIMEOUT, response).await {
+                        Ok(response) => bodies::hold_slot(response?, slot),
+                        Err(_) => to_status(Error::RequestIncomplete).into_http(),
+                    })
+                })
             }
-            None => Box::pin(async { Ok(to_status(Error::TooManyCalls).into_http()) }),
+            Err(error) => {
+                METRICS.refused_by_server_limit.inc();
+                Box::pin(async { Ok(to_status(error).into_http()) })
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Closes connections whose client does not read a response in time. Otherwise the transport would
-//! buffer the response indefinitely.
+//! Ends calls whose client does not read a response in time. Otherwise the transport would buffer
+//! the response indefinitely.
 //!
-//! A subscription is reset first, because a load balancer puts other clients on its connection.
+//! An HTTP/2 call is reset, because a load balancer puts other clients on its connection. The
+//! connection is closed only if that doesn't free the response.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -10,7 +11,7 @@ use futures_util::future::{AbortHandle, Abortable};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// How long the transport may keep the bytes of a stream after its task was aborted.
+/// How long the transport may keep the bytes of a call after its task was aborted.
 const RESET_TIMEOUT: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
@@ -93,7 +94,7 @@ impl UnreadTracker {
         let Responses { unread, aborted, .. } = &mut *self.responses.lock();
         while let Some((id, overdue)) = pop_due(unread, now).or_else(|| pop_due(aborted, now)) {
             if let Some(task) = overdue.task {
-                tracing::info!("reset a stream whose client did not read it");
+                tracing::info!("reset a call whose client did not read its response");
                 task.abort();
                 aborted.insert(id, Deadline { due: now + RESET_TIMEOUT, task: None, ..overdue });
             } else {

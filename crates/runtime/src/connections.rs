@@ -4,36 +4,10 @@
 //! connections that send nothing only replace each other, and never one with a call in progress. If
 //! all have calls in progress, the new connection is closed, and its client can try another server.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-
-/// The calls without a credential. A load balancer puts many clients on one connection, so each
-/// kind has its own limit there, and cannot block the others.
-#[derive(Clone, Copy, Debug)]
-pub enum UnauthenticatedKind {
-    Health,
-    /// grpcurl keeps such a stream open for as long as it runs.
-    Reflection,
-    /// A refused call over plain HTTP, until its error has been sent.
-    Refusal,
-}
-
-impl UnauthenticatedKind {
-    fn max_calls_per_connection(self) -> usize {
-        match self {
-            Self::Health | Self::Refusal => 16,
-            Self::Reflection => 32,
-        }
-    }
-}
 
 #[derive(Debug)]
 pub struct Connections {
@@ -82,8 +56,8 @@ impl Connections {
         Some(ConnectionSlot(Arc::new(ConnectionHandle {
             connections,
             closing,
+            going_away: CancellationToken::new(),
             usage,
-            unauthenticated_calls: Default::default(),
         })))
     }
 
@@ -133,9 +107,8 @@ impl Drop for ConnectionSlot {
 pub struct ConnectionHandle {
     connections: Arc<Connections>,
     closing: CancellationToken,
+    going_away: CancellationToken,
     usage: Mutex<Usage>,
-    /// By [`UnauthenticatedKind`].
-    unauthenticated_calls: [AtomicUsize; 3],
 }
 
 #[derive(Debug)]
@@ -155,6 +128,12 @@ impl ConnectionHandle {
     /// Closes the connection and cancels its calls.
     pub fn close(&self) {
         self.closing.cancel();
+    }
+
+    /// Cancelled when the client should make its next calls on a new connection. The calls in
+    /// progress continue.
+    pub fn going_away(&self) -> &CancellationToken {
+        &self.going_away
     }
 
     /// Marks the connection as recently used. Anyone can send a request, so this does not protect
@@ -184,16 +163,6 @@ impl ConnectionHandle {
     pub fn is_authenticated(&self) -> bool {
         self.usage.lock().trust == Trust::Authenticated
     }
-
-    /// Counts a call without a credential. `None` if the connection has too many.
-    pub fn unauthenticated_call(
-        self: &Arc<Self>,
-        kind: UnauthenticatedKind,
-    ) -> Option<UnauthenticatedCall> {
-        let call = UnauthenticatedCall { connection: self.clone(), kind };
-        let others = self.unauthenticated_calls[kind as usize].fetch_add(1, Ordering::Relaxed);
-        (others < kind.max_calls_per_connection()).then_some(call)
-    }
 }
 
 /// A call in progress.
@@ -210,28 +179,9 @@ impl Drop for BusyGuard {
     }
 }
 
-/// A call without a credential in progress.
-#[derive(Debug)]
-pub struct UnauthenticatedCall {
-    connection: Arc<ConnectionHandle>,
-    kind: UnauthenticatedKind,
-}
-
-impl UnauthenticatedCall {
-    pub fn connection(&self) -> &Arc<ConnectionHandle> {
-        &self.connection
-    }
-}
-
-impl Drop for UnauthenticatedCall {
-    fn drop(&mut self) {
-        self.connection.unauthenticated_calls[self.kind as usize].fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{UnauthenticatedKind::Health, *};
+    use super::*;
 
     fn is_closed(slot: &ConnectionSlot) -> bool {
         slot.connection().closing().is_cancelled()
@@ -296,19 +246,5 @@ mod tests {
         assert_eq!(released(), (0, 0));
         drop(connections.slot().unwrap());
         assert_eq!(released(), (0, 0));
-    }
-
-    #[test]
-    fn unauthenticated_calls_are_limited_per_connection() {
-        let connections = Connections::new(2);
-        let [one, other] = [(); 2].map(|()| connections.slot().unwrap());
-        let mut calls: Vec<UnauthenticatedCall> = (0..Health.max_calls_per_connection())
-            .map(|_| one.connection().unauthenticated_call(Health).unwrap())
-            .collect();
-        assert!(one.connection().unauthenticated_call(Health).is_none());
-        assert!(one.connection().unauthenticated_call(Health).is_none(), "a refusal takes no slot");
-        assert!(other.connection().unauthenticated_call(Health).is_some());
-        calls.pop();
-        assert!(one.connection().unauthenticated_call(Health).is_some());
     }
 }

@@ -18,7 +18,7 @@ use std::{
 
 use approval_core::error::Error;
 use approval_engine::auth::permissions::grants_for;
-use approval_runtime::{connections::UnauthenticatedKind, listener::Peer};
+use approval_runtime::listener::Peer;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use flate2::read::GzDecoder;
 use futures_util::future::{BoxFuture, Either};
@@ -37,6 +37,7 @@ use tonic_types::pb;
 use super::{
     bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
     limits::{CallLimits, CallSlot},
+    unauthenticated_quota::UnauthenticatedKind,
 };
 use crate::proto::{self, grpc_status::to_status};
 
@@ -45,9 +46,6 @@ const JSON_MEMORY_FACTOR: usize = 80;
 
 /// The maximum number of characters of a JSON error message. Parsers include their input in it.
 const MAX_JSON_ERROR_CHARS: usize = 200;
-
-/// Memory of a response to a client without a credential.
-const REFUSAL_BYTES: usize = 4 * 1024;
 
 /// Flags of a message that ends a stream.
 const END_OF_STREAM: u8 = 2;
@@ -111,23 +109,25 @@ where
     }
 }
 
-/// Counts the memory of a response to a client without a credential. If too many such calls are on
-/// its connection, only the HTTP status is sent.
+/// Counts the memory of a response to a client without a credential. If the server has too many
+/// such calls, only the HTTP status is sent.
+///
+/// It first reads the request to its end. An HTTP/1.1 connection that closes with unread bytes is
+/// reset, and then the client may never see the response (RFC 9112, section 9.6). Over HTTP/2 the
+/// stream would be reset after the response, which curl 7 treats as a failure.
 pub(super) async fn respond_unauthenticated(
     response: http::Response<Body>,
     request: http::Request<Body>,
     call_limits: &CallLimits,
 ) -> http::Response<Body> {
-    let peer = request.extensions().get::<Peer>().cloned();
-    match peer.and_then(|peer| peer.connection.unauthenticated_call(UnauthenticatedKind::Refusal)) {
-        Some(call) => {
-            bodies::discard(request).await;
-            let slot = call_limits.take_unauthenticated(call, REFUSAL_BYTES);
-            slot.complete();
-            bodies::hold_slot(response, slot)
-        }
-        None => response.map(|_| Body::empty()),
-    }
+    let slot = request.extensions().get::<Peer>().and_then(|peer| {
+        call_limits.take_unauthenticated(UnauthenticatedKind::Refusal, &peer.connection).ok()
+    });
+    let Some(slot) = slot else { return response.map(|_| Body::empty()) };
+
+    bodies::discard(request.into_body()).await;
+    slot.complete();
+    bodies::hold_slot(response, slot)
 }
 
 /// Why a request is not a valid call.

@@ -4,18 +4,14 @@ use std::time::{Duration, Instant};
 
 use approval_client::proto::WatchApprovalsRequest;
 use approval_service::transport::limits::Limits;
-use tonic::{Code, transport::Endpoint};
-use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
+use tonic::Code;
 
 use super::{
     assert_others_are_served,
-    peer::{
-        CANCEL, DATA, EMPTY_MESSAGE, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer,
-        RST_STREAM, WINDOW_UPDATE, frame, headers,
-    },
+    peer::{CANCEL, DATA, HEADERS, INITIAL_WINDOW_SIZE, Peer, RST_STREAM, WINDOW_UPDATE, frame},
 };
 use crate::{
-    harness::{Caller, TestServer, assert_error, refusal},
+    harness::{Caller, TestServer, refusal},
     poll::eventually,
     requests::large_request,
     server::LIMITS,
@@ -73,13 +69,32 @@ async fn unread_response_counts_against_the_call_limit() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn connection_with_unread_responses_is_closed() {
+async fn call_with_an_unread_response_is_reset_and_its_connection_stays_open() {
     let server = server(Duration::from_secs(1)).await;
     record(&server).await;
     let mut peer = peer(&server, 1).await;
+
+    for _ in 0..CALLS_PER_PRINCIPAL {
+        assert_eq!(peer.read_to(RST_STREAM).await.unwrap().code(), CANCEL);
+    }
+
+    let viewer = server.caller("viewer").await;
+    eventually("the slots are free", async || list(&viewer).await.is_ok()).await;
+    peer.assert_open().await;
+}
+
+/// A small response has left its call, so there is nothing to reset.
+#[tokio::test]
+#[ignore = "slow"]
+async fn connection_that_accepts_only_part_of_a_small_response_is_closed() {
+    let server = server(Duration::from_secs(1)).await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    let mut peer = peer(&server, 1).await;
+
     peer.read_to_the_end().await;
-    eventually("places are free", async || list(&server.caller("viewer").await).await.is_ok())
-        .await;
+
+    let viewer = server.caller("viewer").await;
+    eventually("the slots are free", async || list(&viewer).await.is_ok()).await;
 }
 
 /// Behind a load balancer, the streams of different clients share a connection.
@@ -132,64 +147,4 @@ async fn a_peer_that_reads_nothing_is_closed() {
     })
     .await;
     assert_others_are_served(server.address).await;
-}
-
-/// These calls are unauthenticated, and no valid name is long.
-#[tokio::test]
-async fn unauthenticated_requests_have_a_small_size_limit() {
-    let server = server(LIMITS.write_timeout).await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
-    let mut health = HealthClient::new(endpoint.connect().await.unwrap());
-    let mut check = async |bytes| {
-        let service = "x".repeat(bytes);
-        health.check(HealthCheckRequest { service }).await.expect_err("no such service").code()
-    };
-    assert_eq!(check(4_000).await, Code::NotFound);
-    assert_eq!(check(4_200).await, Code::OutOfRange);
-}
-
-/// Anybody can watch health indefinitely, but the number of watchers is limited.
-#[tokio::test]
-async fn unauthenticated_calls_are_limited_per_connection() {
-    const STREAMS: usize = 16;
-    const REFLECTION_CALLS: usize = 32;
-    let server = server(LIMITS.write_timeout).await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
-    let mut health = HealthClient::new(endpoint.connect().await.unwrap());
-    let mut streams = Vec::new();
-    for _ in 0..STREAMS {
-        let mut stream = health.watch(HealthCheckRequest::default()).await.unwrap();
-        stream.get_mut().message().await.unwrap().unwrap();
-        streams.push(stream);
-    }
-    let refused = health.watch(HealthCheckRequest::default()).await;
-    assert_error(refused, Code::ResourceExhausted, "TOO_MANY_CALLS");
-    assert_others_are_served(server.address).await;
-    drop(streams);
-    let mut peer = Peer::new(server.address, &[]).await;
-    for stream in (1..).step_by(2).take(REFLECTION_CALLS + 1) {
-        let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-        let block = headers(path, None);
-        peer.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.unwrap();
-    }
-    // The other calls start to get responses.
-    let mut ended = async || loop {
-        let answer = peer.read_to(HEADERS).await.expect("the last ends at once");
-        if answer.flags & END_STREAM != 0 {
-            return answer.stream;
-        }
-    };
-    assert_eq!(ended().await, 65);
-    // Behind a load balancer, health checks share the connection with reflection.
-    let check = frame(HEADERS, END_HEADERS, 67, &headers("/grpc.health.v1.Health/Check", None));
-    peer.send(&[check, frame(DATA, END_STREAM, 67, &EMPTY_MESSAGE)].concat()).await.unwrap();
-    let answer = loop {
-        let answer = peer.read_to(HEADERS).await.unwrap();
-        if answer.stream == 67 {
-            break answer;
-        }
-    };
-    assert_eq!(answer.flags & END_STREAM, 0, "an error would end the stream at once");
-    let again = async || health.clone().watch(HealthCheckRequest::default()).await.is_ok();
-    eventually("there is room again", again).await;
 }

@@ -7,10 +7,9 @@ use tokio::time::timeout;
 use super::{
     assert_others_are_served,
     peer::{
-        ACK, CANCEL, CONTINUATION, DATA, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, GOAWAY,
-        HEADERS, INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_HEADER_LIST_SIZE, PING, Peer,
-        REFUSED_STREAM, RST_STREAM, SETTINGS, WINDOW_UPDATE, approvals, frame, headers, literal,
-        token,
+        CANCEL, CONTINUATION, DATA, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, GOAWAY, HEADERS,
+        MAX_CONCURRENT_STREAMS, MAX_HEADER_LIST_SIZE, PING, Peer, REFUSED_STREAM, RST_STREAM,
+        SETTINGS, WINDOW_UPDATE, approvals, frame, headers, literal, token,
     },
 };
 use crate::{database::Database, fixture::Fixture, server::ServerBuilder};
@@ -79,15 +78,18 @@ async fn server_survives_a_rapid_reset_flood() {
     flood(pairs, 20 * MIB).await;
 }
 
+/// The flood costs bounded time, because the server stops reading it. The calls are tiny, so that
+/// all arrive before the server has seen the first.
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_client_that_cancels_calls_at_once_is_disconnected() {
+async fn client_that_cancels_more_calls_than_a_connection_holds_is_disconnected() {
     let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
     peer.read_to(SETTINGS).await.unwrap();
-    let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
+    // `:method: POST`, `:scheme: http` and `:path: /` (RFC 7541, appendix A).
+    let block = [0x83, 0x86, 0x84];
     let mut bytes = Vec::new();
-    for stream in (1..).step_by(2).take(1_000) {
+    for stream in (1..).step_by(2).take(1_025) {
         bytes.extend(frame(HEADERS, END_HEADERS, stream, &block));
         bytes.extend(frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes()));
     }
@@ -177,35 +179,6 @@ async fn server_survives_a_flood_of_calls_with_unread_responses() {
         call
     };
     flood(calls, 20 * MIB).await;
-}
-
-/// An unauthenticated client that reads no response makes the transport buffer its data, up to the
-/// window.
-#[tokio::test]
-#[ignore = "slow"]
-async fn requests_on_a_blocked_stream_are_limited() {
-    const FLOW_CONTROL_ERROR: u32 = 3;
-    let Fixture { server, .. } = Fixture::new().await;
-    let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
-    // The server's settings apply only after the peer has acknowledged them.
-    peer.read_to(SETTINGS).await.unwrap();
-    peer.send(&frame(SETTINGS, ACK, 0, &[])).await.unwrap();
-    let reflection = headers("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", None);
-    peer.send(&frame(HEADERS, END_HEADERS, 1, &reflection)).await.unwrap();
-    // Asks for the list of services, as often as fits into 300 bytes.
-    let asks = [0, 0, 0, 0, 3, 0x3a, 1, b'*'].repeat(37);
-    for _ in 0..230 {
-        // After the error, the server ignores it.
-        let _ = peer.send(&frame(DATA, 0, 1, &asks)).await;
-    }
-    let received = loop {
-        let frame = peer.read().await.unwrap();
-        if [GOAWAY, RST_STREAM].contains(&frame.kind) {
-            break frame;
-        }
-    };
-    assert_eq!(received.code(), FLOW_CONTROL_ERROR, "{received:?}");
-    assert_others_are_served(server.address).await;
 }
 
 #[tokio::test]

@@ -20,7 +20,9 @@ mod drain;
 mod frames;
 mod memory;
 mod peer;
+mod shared_connection;
 mod streams;
+mod unauthenticated;
 
 /// Longer than anything here takes, the server's peer timeouts included.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);

@@ -195,6 +195,18 @@ impl Peer {
         }
     }
 
+    /// Asserts that the server has processed everything that was sent, and keeps the connection.
+    pub async fn assert_open(&mut self) {
+        self.send(&frame(PING, 0, 0, &[0; 8])).await.unwrap();
+        loop {
+            let received = self.read().await.expect("the connection should be open");
+            assert_ne!(received.kind, GOAWAY, "{}", String::from_utf8_lossy(&received.payload));
+            if received.kind == PING && received.flags & ACK != 0 {
+                return;
+            }
+        }
+    }
+
     /// Reads until the connection is closed.
     pub async fn read_to_the_end(&mut self) {
         let read = timeout(TEST_TIMEOUT, async { while self.read().await.is_some() {} });

@@ -6,7 +6,9 @@ use tonic::{Status, Streaming};
 
 use super::server;
 use crate::{
-    harness::{Caller, refusal},
+    fixture::Fixture,
+    harness::{Caller, refusal, request},
+    poll::until_some,
     server::LIMITS,
     watch,
 };
@@ -46,15 +48,34 @@ async fn streams_leave_a_quarter_of_the_connections_free() {
     server.caller("backend").await.require("w1", "delete_workspace").await;
 }
 
+/// The runbook relies on this line.
+#[tokio::test]
+async fn log_names_a_principal_at_its_limit() {
+    let limits = [("LIMITS__STREAMS_PER_PRINCIPAL", "1")];
+    let Fixture { mut server, backend, .. } =
+        Fixture::spawn_with(|server| server.settings(&limits)).await;
+    let _stream = open(&backend).await.unwrap();
+
+    open(&backend).await.unwrap_err();
+
+    let line = server.logs("refused a call at a limit").await.pop().unwrap();
+    assert!(line.contains("principal=tokens:backend"), "{line}");
+}
+
+/// The generated client fails a call that races with the GOAWAY. Our clients retry it.
 #[tokio::test]
 #[ignore = "slow"]
-async fn streams_leave_room_for_calls_on_their_own_connection() {
+async fn connection_that_is_full_of_streams_is_replaced_and_keeps_them() {
     let server = server(LIMITS).await;
     let backend = server.caller("backend").await;
     let mut streams = Vec::new();
-    for _ in 0..1_000 {
-        streams.push(open(&backend).await.unwrap());
+    for _ in 0..1_100 {
+        streams.push(until_some("a stream opens", async || open(&backend).await.ok()).await);
     }
-    assert_eq!(refusal(&open(&backend).await.unwrap_err()).1, "TOO_MANY_CALLS");
-    backend.require("w1", "delete_workspace").await;
+
+    backend.require_pending(request("w1", "delete_workspace")).await;
+
+    for stream in &mut streams {
+        while watch::event(&watch::next(stream).await).is_none() {}
+    }
 }
