@@ -63,6 +63,9 @@ static_resources:
       - lb_endpoints:
         - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value: 8081 } } }
   - name: authority
+    # Above the authority's own limits. At the default of 1,024, checks that wait make all others fail.
+    circuit_breakers:
+      thresholds: [{ max_requests: 100000, max_pending_requests: 100000 }]
     typed_extension_protocol_options:
       envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
         "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions

@@ -17,6 +17,8 @@ static_resources:
               typed_config:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: calls
+                # The server's limit. Much larger headers make it close the connection that all callers share.
+                max_request_headers_kb: 16
                 route_config:
                   virtual_hosts:
                     - name: approvals
@@ -45,6 +47,10 @@ static_resources:
   clusters:
     - name: calls
       connect_timeout: 2s
+      # Above the servers' own limits, which are fair to each principal. At the default of 1,024
+      # requests, one subscriber's streams make every call fail.
+      circuit_breakers:
+        thresholds: [{ max_requests: 100000, max_pending_requests: 100000, max_retries: 100000 }]
       load_assignment:
         cluster_name: calls
         endpoints:
@@ -58,6 +64,10 @@ static_resources:
             http2_protocol_options:
               # Replaces a connection that has gone silent.
               connection_keepalive: { interval: 15s, timeout: 10s }
+              # The connection's window has room for all its streams. With the defaults, a few
+              # subscribers that stop reading block everybody's responses.
+              initial_stream_window_size: 262144
+              initial_connection_window_size: 536870912
       transport_socket:
         name: tls
         typed_config:
@@ -71,6 +81,9 @@ static_resources:
                 - { san_type: DNS, matcher: { exact: approvals.example.com } }
     - name: connections
       connect_timeout: 2s
+      # Our clients open a connection for each stream. The defaults allow 1,024.
+      circuit_breakers:
+        thresholds: [{ max_connections: 100000, max_pending_requests: 100000 }]
       load_assignment:
         cluster_name: connections
         endpoints:

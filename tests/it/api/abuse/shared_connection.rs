@@ -55,7 +55,7 @@ async fn cancelling_a_thousand_calls_at_once_keeps_the_connection() {
     balancer.assert_open().await;
 }
 
-/// Caddy sends a call's headers, its message and its end separately.
+/// A balancer may forward a call's headers, its message and its end separately.
 #[tokio::test]
 async fn requests_that_arrive_after_their_refusal_keep_the_connection() {
     let server = server(LIMITS).await;

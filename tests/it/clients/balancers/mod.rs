@@ -12,7 +12,6 @@ use approval_client::proto::{
 };
 use futures_util::future::join_all;
 use tokio::{process::Command, time::timeout};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 use self::{
     deployment::{Balancer, Balancers, CLIENT_NAME, Servers},
@@ -30,6 +29,7 @@ use crate::{
 
 mod deployment;
 mod drivers;
+mod neighbours;
 mod silence;
 mod single_address;
 
@@ -174,10 +174,7 @@ impl Stage {
     /// A long token fits nginx's buffers, `buf curl` works, and a stream outlives Envoy's default
     /// timeout. Our clients would hide the end of a stream, so this uses the generated one.
     async fn check_configuration(&self, balancer: &Balancer) {
-        let tls =
-            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(self.servers.ca.pem()));
-        let endpoint = Endpoint::from_shared(format!("https://{}", balancer.address)).unwrap();
-        let channel = endpoint.tls_config(tls).unwrap().connect().await.unwrap();
+        let channel = balancer.connect().await;
         let caller =
             |token: &str| Caller::over(channel.clone(), format!("Bearer {token}").parse().ok());
         let refused = caller(&"X".repeat(14_000)).list(Default::default()).await.unwrap_err();

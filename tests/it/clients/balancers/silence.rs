@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 use approval_client::proto::{Outcome, RequireApprovalRequest};
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use super::deployment::{Balancer, Balancers, Servers};
+use super::deployment::{Balancers, Servers};
 use crate::{
     database::Database,
     harness::{Caller, request},
@@ -24,13 +23,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Enough to reach both servers twice.
 const CALLS_IN_A_ROW: usize = 4;
-
-async fn backend(servers: &Servers, balancer: &Balancer) -> Caller {
-    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(servers.ca.pem()));
-    let endpoint = Endpoint::from_shared(format!("https://{}", balancer.address)).unwrap();
-    let channel = endpoint.tls_config(tls).unwrap().connect().await.unwrap();
-    Caller::over(channel, "Bearer backend-token-for-tests".parse().ok())
-}
 
 /// Returns how many calls failed before that.
 async fn until_calls_succeed(caller: &Caller) -> usize {
@@ -58,7 +50,7 @@ async fn balancers_replace_silent_connections_but_keep_those_of_waiting_calls() 
     let silenced = Balancers::start(&servers).await;
     // These have no connections yet, so the silence spares them.
     let spared = Balancers::start(&servers).await;
-    let callers = join_all(silenced.http.iter().map(|it| backend(&servers, it))).await;
+    let callers = join_all(silenced.http.iter().map(|it| it.caller("backend"))).await;
     join_all(callers.iter().map(until_calls_succeed)).await;
     servers.relays.iter().for_each(|relay| relay.silence());
 
@@ -72,7 +64,7 @@ async fn balancers_replace_silent_connections_but_keep_those_of_waiting_calls() 
     let waits = spared.http.iter().map(async |balancer| {
         let wait = Some(MAX_WAIT.try_into().unwrap());
         let waiting = RequireApprovalRequest { wait, ..request(balancer.name, "delete_workspace") };
-        let answer = backend(&servers, balancer).await.ask(waiting).await.expect(balancer.name);
+        let answer = balancer.caller("backend").await.ask(waiting).await.expect(balancer.name);
         assert_eq!(answer.outcome(), Outcome::Pending);
         assert!(start.elapsed() >= MAX_WAIT, "{} ended the wait", balancer.name);
     });

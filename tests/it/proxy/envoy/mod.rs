@@ -17,6 +17,7 @@ mod cells;
 mod credentials;
 mod frameworks;
 mod graphql;
+mod hang_ups;
 mod hidden;
 mod named_backends;
 mod outages;
