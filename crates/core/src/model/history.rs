@@ -12,8 +12,8 @@ pub const MAX_COUNT: u32 = 100;
 
 /// How an earlier request ended.
 ///
-/// The `Action` kinds are about any operation with the pending request's action and workspace. The
-/// others are about its own operation, or a variant.
+/// The `Action` kinds are about other operations with the pending request's action and workspace.
+/// The others are about its own operation, or a variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString)]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum EndingKind {
@@ -27,6 +27,8 @@ pub enum EndingKind {
     /// A restore cancelled it, so it may have run after the backup.
     Restored,
     Ran,
+    /// A run before the last one failed, or its result is unknown.
+    Failed,
     /// A proxied request with the same denial hash, but another request hash, ran.
     VariantRan,
     ActionDenied,

@@ -1,6 +1,6 @@
 //! The notices about earlier requests.
 
-use approval_api::proto::{self, Approval, Notice, NoticeKind};
+use approval_api::proto::{self, Approval, Notice, NoticeKind, NoticeScope};
 use approval_core::approval::{
     OperationResult,
     history::{Ending, EndingKind, MAX_COUNT},
@@ -76,6 +76,10 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
             ),
         ),
         EndingKind::Ran => already_ran(approval, time, result(ending), ending.count),
+        EndingKind::Failed => Notice {
+            scope: NoticeScope::Operation.into(),
+            ..sibling_failed(approval, "an earlier request for this operation", time, ending.result)
+        },
         EndingKind::VariantRan => variant_ran(approval, time),
         EndingKind::ActionDenied => warning(
             NoticeKind::RecentDenials,

@@ -22,13 +22,19 @@ use crate::{
 /// - `refusal`: a person's no covers the same variants as a denial, and lasts until a run that was
 ///   *approved* after it. The time of the run would not do, because a requester can keep an older
 ///   approval and use it later. Nor would a variant's run, which may have been a dry run.
+///   If a variant has the latest denial or revocation, the exact operation's is returned too. It is
+///   looked for among the last [`MAX_COUNT`].
 /// - `action_run`: likewise, the action's failure or request for a change lasts until a run that
 ///   was approved after it. A failure counts from its report, because no earlier approver can have
 ///   known of it. No index has the result, because reports would no longer be HOT updates, so a
 ///   failure is looked for among the last [`MAX_COUNT`] runs.
 /// - A variant's run is also looked for among the last [`MAX_COUNT`]. Only runs of the exact
 ///   operation can hide it, and those have their own ending.
-/// - The action's endings skip the requests that the operation's endings name.
+/// - The action's denials and revocations skip the variants that `refusal` names, and the exact
+///   operation: `refusal` has its latest one, unless a run has ended that. They are looked for
+///   among the last [`MAX_COUNT`], each of which took a person's decision. The count of denials
+///   skips the exact operation too.
+/// - A failure of the exact operation is `FAILED` instead of `ACTION_FAILED`.
 /// - An erased request counts only among the action's endings, so the operation stays hidden. An
 ///   erased revocation does not count, because the index recognises it by the erased names.
 const HISTORY: &str = "\
@@ -65,7 +71,7 @@ CROSS JOIN LATERAL (
     ), denial_kind (kind) AS (
         VALUES ('DENIED'), ('LIFTED'), ('CHANGE_REQUESTED')
     ), refusal AS (
-        SELECT r.kind, r.id, r.time FROM (
+        SELECT DISTINCT r.kind, r.id, r.time FROM (
             SELECT k.kind, d.id, d.time FROM denial_kind AS k
             CROSS JOIN LATERAL (
                 SELECT d.approval_id AS id, d.deny_time AS time FROM approval_authority.denials AS d
@@ -80,6 +86,33 @@ CROSS JOIN LATERAL (
                 SELECT 'REVOKED', a.id, a.close_time FROM approval_authority.approvals AS a
                 WHERE coalesce(a.denial_hash, a.request_hash) = q.denial_hash AND a.namespace = $1
                     AND a.cancellation IS NULL AND a.closed_by <> a.requested_by
+                ORDER BY a.close_time DESC LIMIT 1
+            )
+            UNION ALL
+            SELECT k.kind, d.id, d.time FROM denial_kind AS k
+            CROSS JOIN LATERAL (
+                SELECT d.id, d.time FROM (
+                    SELECT d.approval_id AS id, d.deny_time AS time
+                    FROM approval_authority.denials AS d
+                    WHERE d.kind = k.kind AND d.denial_hash = q.denial_hash AND d.namespace = $1
+                    ORDER BY d.deny_time DESC LIMIT $7
+                ) AS d
+                WHERE q.request_hash = (
+                    SELECT a.request_hash FROM approval_authority.approvals AS a
+                    WHERE a.namespace = $1 AND a.id = d.id
+                )
+                ORDER BY d.time DESC LIMIT 1
+            ) AS d
+            UNION ALL
+            (
+                SELECT 'REVOKED', a.id, a.close_time FROM (
+                    SELECT a.id, a.request_hash, a.close_time FROM approval_authority.approvals AS a
+                    WHERE coalesce(a.denial_hash, a.request_hash) = q.denial_hash
+                        AND a.namespace = $1
+                        AND a.cancellation IS NULL AND a.closed_by <> a.requested_by
+                    ORDER BY a.close_time DESC LIMIT $7
+                ) AS a
+                WHERE a.request_hash = q.request_hash
                 ORDER BY a.close_time DESC LIMIT 1
             )
             UNION ALL
@@ -128,34 +161,55 @@ CROSS JOIN LATERAL (
             WHERE d.namespace = $1 AND d.workspace_id = q.workspace_id AND d.action = q.action
                 AND d.kind IN ('DENIED', 'LIFTED')
                 AND d.deny_time > q.create_time - interval '24 hours'
+                AND (d.denial_hash <> q.denial_hash OR q.request_hash IS DISTINCT FROM (
+                    SELECT a.request_hash FROM approval_authority.approvals AS a
+                    WHERE a.namespace = $1 AND a.id = d.approval_id
+                ))
             LIMIT $7
         ) AS recent
     )
     FROM denial_kind AS k
     CROSS JOIN LATERAL (
-        SELECT d.approval_id, d.deny_time FROM approval_authority.denials AS d
-        WHERE d.namespace = $1 AND d.workspace_id = q.workspace_id AND d.action = q.action
-            AND d.kind = k.kind AND d.deny_time > least(
-                q.create_time - interval '24 hours',
-                CASE k.kind WHEN 'CHANGE_REQUESTED'
-                    THEN coalesce((SELECT run.decide_time FROM action_run AS run), '-infinity') END
-            )
-            AND d.approval_id <> ALL (ARRAY(SELECT r.id FROM refusal AS r))
+        SELECT d.approval_id, d.deny_time FROM (
+            SELECT d.approval_id, d.denial_hash, d.deny_time FROM approval_authority.denials AS d
+            WHERE d.namespace = $1 AND d.workspace_id = q.workspace_id AND d.action = q.action
+                AND d.kind = k.kind AND d.deny_time > least(
+                    q.create_time - interval '24 hours',
+                    CASE k.kind WHEN 'CHANGE_REQUESTED' THEN
+                        coalesce((SELECT run.decide_time FROM action_run AS run), '-infinity')
+                    END
+                )
+            ORDER BY d.deny_time DESC LIMIT $7
+        ) AS d
+        WHERE d.approval_id <> ALL (ARRAY(SELECT r.id FROM refusal AS r))
+            AND (d.denial_hash <> q.denial_hash OR q.request_hash IS DISTINCT FROM (
+                SELECT a.request_hash FROM approval_authority.approvals AS a
+                WHERE a.namespace = $1 AND a.id = d.approval_id
+            ))
         ORDER BY d.deny_time DESC LIMIT 1
     ) AS d
     UNION ALL
     (
-        SELECT 'ACTION_REVOKED', a.id, a.close_time, 0 FROM approval_authority.approvals AS a
-        WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
-            AND a.cancellation IS NULL AND a.closed_by <> a.requested_by
-            AND a.close_time > q.create_time - interval '24 hours'
-            AND a.id <> ALL (ARRAY(SELECT r.id FROM refusal AS r))
+        SELECT 'ACTION_REVOKED', a.id, a.close_time, 0 FROM (
+            SELECT a.id, a.request_hash, a.denial_hash, a.close_time
+            FROM approval_authority.approvals AS a
+            WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
+                AND a.cancellation IS NULL AND a.closed_by <> a.requested_by
+                AND a.close_time > q.create_time - interval '24 hours'
+            ORDER BY a.close_time DESC LIMIT $7
+        ) AS a
+        WHERE a.id <> ALL (ARRAY(SELECT r.id FROM refusal AS r))
+            AND (coalesce(a.denial_hash, a.request_hash) <> q.denial_hash
+                OR a.request_hash <> q.request_hash)
         ORDER BY a.close_time DESC LIMIT 1
     )
     UNION ALL
     (
-        SELECT 'ACTION_FAILED', a.id, a.consume_time, 0 FROM (
-            SELECT a.id, a.version, a.consume_time, a.result FROM approval_authority.approvals AS a
+        SELECT CASE a.request_hash WHEN q.request_hash THEN 'FAILED' ELSE 'ACTION_FAILED' END,
+            a.id, a.consume_time, 0
+        FROM (
+            SELECT a.id, a.request_hash, a.version, a.consume_time, a.result
+            FROM approval_authority.approvals AS a
             WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
                 AND a.consumed_by IS NOT NULL
             ORDER BY a.consume_time DESC LIMIT $7

@@ -1,7 +1,7 @@
 //! How several endings combine.
 
 use approval_api::names::WorkspaceId;
-use approval_client::proto::{NoticeKind, OperationResult, RequireApprovalRequest};
+use approval_client::proto::{NoticeKind, NoticeScope, OperationResult, RequireApprovalRequest};
 use approval_core::approval::Operation;
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, request_with},
     samples::series::{execute, held},
-    server::{ServerBuilder, policy_text},
+    server::{ACTIONS, ServerBuilder, policy_text},
     service::{self, Service},
 };
 
@@ -29,7 +29,7 @@ async fn notices(reader: &Caller, id: &str) -> Vec<(NoticeKind, bool, String)> {
 }
 
 #[tokio::test]
-async fn denial_outlasts_a_lifted_one_and_still_counts_for_the_action_after_a_run() {
+async fn denial_outlasts_a_lifted_one() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let denied = alice.deny(&held(&backend, call(1)).await).await.id;
     database.move_clock("1 hour").await;
@@ -37,20 +37,129 @@ async fn denial_outlasts_a_lifted_one_and_still_counts_for_the_action_after_a_ru
     alice.lift(&lifted).await.unwrap();
     assert_eq!(
         notices(&alice, &held(&backend, call(1)).await).await,
-        [
-            (NoticeKind::DenialLifted, false, lifted),
-            (NoticeKind::DeniedBefore, true, denied.clone())
-        ]
+        [(NoticeKind::DenialLifted, false, lifted), (NoticeKind::DeniedBefore, true, denied)]
     );
+}
 
-    let ran = execute(&backend, &alice, call(1)).await;
+/// Revokes, questions and denies one request each for an operation, and waits out the cooldown.
+async fn reject_in_every_way(fixture: &Fixture, number: u32) {
+    let Fixture { database, backend, alice, .. } = fixture;
+    alice.revoke(&held(backend, call(number)).await, "Not now").await.unwrap();
+    alice.ask_for_change(&held(backend, call(number)).await, "Why?").await;
+    alice.deny(&held(backend, call(number)).await).await;
+    database.move_clock("1 hour").await;
+}
+
+#[tokio::test]
+async fn approved_run_ends_the_warnings_about_its_own_operation() {
+    let fixture = Fixture::new().await;
+    let Fixture { backend, alice, .. } = &fixture;
+    reject_in_every_way(&fixture, 1).await;
+
+    let ran = execute(backend, alice, call(1)).await;
+
+    let again = held(backend, call(1)).await;
+    assert_eq!(notices(alice, &again).await, [(NoticeKind::AlreadyRan, true, ran)]);
+}
+
+#[tokio::test]
+async fn other_operations_keep_their_warnings_after_an_approved_run() {
+    let fixture = Fixture::new().await;
+    let Fixture { backend, alice, .. } = &fixture;
+    reject_in_every_way(&fixture, 1).await;
+
+    execute(backend, alice, call(1)).await;
+
+    let other = alice.get(&held(backend, call(2)).await).await.unwrap();
+    let kinds: Vec<_> = other.notices().iter().map(|notice| notice.kind()).collect();
+    let expected = [
+        NoticeKind::RecentDenials,
+        NoticeKind::ActionChangeRequested,
+        NoticeKind::RecentRevocation,
+    ];
+    assert_eq!(kinds, expected);
+}
+
+#[tokio::test]
+async fn operations_own_endings_do_not_hide_older_ones_of_another_operation() {
+    let fixture = Fixture::new().await;
+    let Fixture { backend, alice, .. } = &fixture;
+    let revoked = alice.revoke(&held(backend, call(2)).await, "Not now").await.unwrap().id;
+    let denied = alice.deny(&held(backend, call(2)).await).await.id;
+    reject_in_every_way(&fixture, 1).await;
+
+    let ran = execute(backend, alice, call(1)).await;
+
+    let expected = [
+        (NoticeKind::AlreadyRan, true, ran),
+        (NoticeKind::RecentDenials, true, denied),
+        (NoticeKind::RecentRevocation, true, revoked),
+    ];
+    assert_eq!(notices(alice, &held(backend, call(1)).await).await, expected);
+}
+
+#[tokio::test]
+async fn operations_own_denials_are_not_counted_among_those_of_other_operations() {
+    let fixture = Fixture::new().await;
+    let Fixture { backend, alice, .. } = &fixture;
+    reject_in_every_way(&fixture, 1).await;
+    execute(backend, alice, call(1)).await;
+    alice.deny(&held(backend, call(2)).await).await;
+
+    let again = alice.get(&held(backend, call(1)).await).await.unwrap();
+
+    let notice =
+        again.notices().iter().find(|one| one.kind() == NoticeKind::RecentDenials).unwrap();
+    assert!(!notice.message.contains("recent denials"), "{notice:?}");
+}
+
+#[tokio::test]
+async fn later_rejection_of_a_variant_does_not_hide_the_operations_own() {
+    let service = Service::new().await;
+    let server = ServerBuilder::new(&service.database.url).start().await;
+    let alice = server.caller("alice").await;
+    let exact = service::call();
+    let mut variant = service::call_under(ACTIONS, "delete_workspace", r#"{"header":1}"#);
+    variant.operation.denial_hash = exact.operation.denial_hash;
+
+    let mut expected = Vec::new();
+    for call in [&exact, &variant] {
+        let revoked = service.hold(call.clone()).await.to_string();
+        alice.revoke(&revoked, "Not now").await.unwrap();
+        expected.insert(0, (NoticeKind::RevokedBefore, true, revoked));
+
+        let questioned = service.hold(call.clone()).await.to_string();
+        alice.ask_for_change(&questioned, "Why?").await;
+        expected.insert(0, (NoticeKind::ChangeRequested, true, questioned));
+    }
+    let again = service.hold(exact).await.to_string();
+
+    assert_eq!(notices(&alice, &again).await, expected);
+}
+
+#[tokio::test]
+async fn operation_that_was_revoked_twice_has_one_warning() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    alice.revoke(&held(&backend, call(1)).await, "Not now").await.unwrap();
+    let latest = alice.revoke(&held(&backend, call(1)).await, "Still not").await.unwrap().id;
+
     let again = held(&backend, call(1)).await;
-    assert_eq!(
-        notices(&alice, &again).await,
-        [(NoticeKind::AlreadyRan, true, ran), (NoticeKind::RecentDenials, true, denied)]
-    );
-    let message = alice.get(&again).await.unwrap().notices()[1].message.clone();
-    assert!(message.contains("2 recent denials") && !message.contains("different"), "{message}");
+
+    assert_eq!(notices(&alice, &again).await, [(NoticeKind::RevokedBefore, true, latest)]);
+}
+
+#[tokio::test]
+async fn failure_before_the_operations_last_run_stays_a_warning_about_that_operation() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let failed = execute(&backend, &alice, call(1)).await;
+    execute(&backend, &alice, call(1)).await;
+    backend.report(&failed, OperationResult::Failed, "").await.unwrap();
+
+    let again = alice.get(&held(&backend, call(1)).await).await.unwrap();
+
+    let notice = again.notices().iter().find(|notice| notice.approval_id == failed).unwrap();
+    assert!(notice.warning, "{notice:?}");
+    assert_eq!(notice.scope(), NoticeScope::Operation);
 }
 
 #[tokio::test]

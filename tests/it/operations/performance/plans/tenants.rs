@@ -43,8 +43,9 @@ const INSERT_APPROVALS: &str = "
 /// Reading all workspaces, tombstones, approvals or namespaces takes several times as many.
 const MAX_BUFFERS: u64 = 100;
 
-/// The history also reads the results of the action's last 100 runs.
-const MAX_HISTORY_BUFFERS: u64 = 140;
+/// The history also reads the results of the action's last 100 runs, and looks up its last 100
+/// denials if all of them are the operation's own.
+const MAX_HISTORY_BUFFERS: u64 = 650;
 
 async fn large_tenant() -> Database {
     let database = Database::new().await;
@@ -155,7 +156,7 @@ async fn latest_endings_are_found_without_reading_a_long_history() {
     for maintenance in ["", "ANALYZE"] {
         database.execute(maintenance).await;
         let read = async |store: Store| store.history(&namespace, &[&pending.request], 200).await;
-        assert_eq!(cheaply(&database, read).await.unwrap()[&pending.id()].len(), 7);
+        assert_eq!(cheaply(&database, read).await.unwrap()[&pending.id()].len(), 5);
     }
 }
 
