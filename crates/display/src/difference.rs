@@ -1,10 +1,13 @@
 //! Tells apart the requests of a list that have the same title.
 //!
-//! A requester chooses its parameters, so it can put a harmless difference before the one that
+//! A requester chooses its parameters, so it can make a harmless difference win over the one that
 //! matters. The text therefore always says if there is more: an ellipsis marks each cut, and the
 //! other parameters that differ are counted. A redacted value appears as its hash.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap, HashSet},
+};
 
 use approval_api::{escape::exact, proto::Approval};
 
@@ -14,9 +17,9 @@ use super::{
     summary::{Fields, OTHER_FIELDS, Summary, Value},
 };
 
-/// For each request, the first parameter that differs among requests with the same title, on one
-/// line: `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or
-/// if the approval was erased. The workspace id comes first, because a title can shorten that id.
+/// For each request, the parameter that best tells apart the requests with its title, on one line:
+/// `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or if the
+/// approval was erased. A differing workspace id always wins, because a title can shorten that id.
 ///
 /// `isolate` wraps each piece of the requester's text, which is already escaped.
 pub fn differences(requests: &[(&Approval, &Summary)], isolate: fn(&str) -> String) -> Vec<String> {
@@ -50,13 +53,13 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
         column.len() < all.len() || column.windows(2).any(|two| two[0].1 != two[1].1)
     });
     let other_fields = differing.remove_entry(OTHER_FIELDS);
-    let first = differing.pop_first();
+    let best = best_field(&differing, all.len()).and_then(|name| differing.remove_entry(name));
     let more = match differing.len() {
-        count if first.is_some() && other_fields.is_some() => format!(" (+{} or more)", count + 1),
+        count if best.is_some() && other_fields.is_some() => format!(" (+{} or more)", count + 1),
         0 => String::new(),
         count => format!(" (+{count} more)"),
     };
-    let Some((name, column)) = first.or(other_fields) else { return Vec::new() };
+    let Some((name, column)) = best.or(other_fields) else { return Vec::new() };
     let label = match name {
         WORKSPACE_FIELD => "workspace id".to_owned(),
         name => isolate(&excerpt(name, 0)),
@@ -74,6 +77,28 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
         texts[*operation] = format!("{label}: {}{more}", isolate(&value));
     }
     texts
+}
+
+/// The field that leaves the fewest operations looking alike. Among equals, it is the one that most
+/// operations have, because a value says more than "no dry_run".
+fn best_field<'a>(differing: &BTreeMap<&'a str, Column<'_>>, operations: usize) -> Option<&'a str> {
+    if differing.contains_key(WORKSPACE_FIELD) {
+        return Some(WORKSPACE_FIELD);
+    }
+    differing
+        .iter()
+        .min_by_key(|(_, column)| (equal_pairs(column, operations), Reverse(column.len())))
+        .map(|(name, _)| *name)
+}
+
+/// How many pairs of operations have the same value in a column, or both lack one.
+fn equal_pairs(column: &Column<'_>, operations: usize) -> usize {
+    let mut counts: BTreeMap<&Value, usize> = BTreeMap::new();
+    for (_, value) in column {
+        *counts.entry(value).or_default() += 1;
+    }
+    let missing = operations - column.len();
+    counts.into_values().chain([missing]).map(|count| count * count.saturating_sub(1) / 2).sum()
 }
 
 /// The part of each value around the first difference, escaped. If any value is long, these are
@@ -159,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_equal_titles_get_the_first_parameter_that_differs() {
+    fn only_equal_titles_get_a_parameter_that_differs() {
         let request = |title: &str, role: &str| {
             let approval = Approval { title: title.to_owned(), ..Default::default() };
             (approval, json!({ "account": "same", "role": role }))
@@ -171,6 +196,33 @@ mod tests {
         assert_eq!(of(&items), ["role: reader", "", "", "role: admin\\u{1b}"]);
         assert_eq!(with_one_title([json!({ "a": 1 }), json!({ "a": 1 })]), ["", ""]);
         assert_eq!(with_one_title([json!({ "a": 1 }), json!({})]), ["a: 1", "no a"]);
+    }
+
+    #[test]
+    fn field_that_tells_most_requests_apart_is_named() {
+        let texts = with_one_title([
+            json!({ "dry_run": false, "table": "a" }),
+            json!({ "dry_run": false, "table": "b" }),
+            json!({ "dry_run": true, "table": "c" }),
+        ]);
+
+        assert_eq!(texts, ["table: a (+1 more)", "table: b (+1 more)", "table: c (+1 more)"]);
+    }
+
+    #[test]
+    fn field_that_all_requests_have_wins_a_tie() {
+        let contexts = [json!({ "table": "a" }), json!({ "dry_run": true, "table": "b" })];
+        assert_eq!(with_one_title(contexts), ["table: a (+1 more)", "table: b (+1 more)"]);
+    }
+
+    #[test]
+    fn differing_workspace_wins_over_any_field() {
+        let requests = [("w1", "a"), ("w1", "b"), ("w2", "c")].map(|(workspace, table)| {
+            let approval = Approval { workspace_id: workspace.to_owned(), ..Default::default() };
+            (approval, json!({ "table": table }))
+        });
+
+        assert_eq!(of(&requests)[2], "workspace id: w2 (+1 more)");
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod commands;
 mod deciding;
 mod drafts;
 mod earlier;
+mod equal_titles;
 mod groups;
 mod history;
 mod http_requests;

@@ -50,6 +50,8 @@ struct RequestLine {
     row: Row,
     /// The parameters that are in neither its title nor the common parameters.
     fields: Vec<(String, String)>,
+    /// Whether some parameters are too long for `fields`, or too many.
+    is_long: bool,
     /// Its reasons, apart from one that all requests share.
     reasons: Option<String>,
 }
@@ -246,7 +248,20 @@ impl RequestLine {
             row.title.has_workspace && !ambiguous_titles.contains(&row.card.title);
         let workspace =
             (!names_workspace).then(|| ("in".to_owned(), exact(&row.card.summary.workspace_id)));
-        Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), reasons, row }
+        let fields = workspace.into_iter().chain(fields).chain(missing).collect();
+        Self { fields, is_long, reasons, row }
+    }
+
+    /// The title and what sets the request apart, because a screen reader reads only this label.
+    fn checkbox_label(&self) -> String {
+        let mut parts = vec![self.row.card.title.clone()];
+        for (name, value) in &self.fields {
+            parts.push(format!("{name} {value}").trim_end().to_owned());
+        }
+        if self.is_long {
+            parts.extend(self.row.difference.as_deref().map(text::plain));
+        }
+        format!("Select: {}", parts.join(", "))
     }
 }
 

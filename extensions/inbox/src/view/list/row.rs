@@ -27,8 +27,8 @@ pub(crate) struct Row {
     pub(crate) card: Card,
     pub(crate) title: TitleContents,
     pub(crate) parameters: Summary,
-    /// The first parameter that differs among the list's requests with this title.
-    pub(crate) difference: Option<Html>,
+    /// The parameter that best tells apart the list's requests with this title, for a [`sentence`].
+    pub(crate) difference: Option<String>,
     /// The first reason.
     pub(crate) reason: Option<String>,
     /// `5 min ago`.
@@ -83,7 +83,7 @@ impl Row {
     fn new(described: Described<'_>, difference: Option<String>, reader: &Reader<'_>) -> Self {
         let Described { approval, card, title, parameters } = described;
         Self {
-            difference: difference.as_deref().map(sentence),
+            difference,
             reason: first_reason(approval, &card, reader),
             age: match reader.now().duration_since(approval.request.create_time).as_secs() {
                 ..60 => "just now".to_owned(),
@@ -117,6 +117,14 @@ impl Row {
                 &format!(" for <span class=\"person\">{}</span>", sentence(&text::name(&person)));
         }
         HtmlSafeOutput(html)
+    }
+
+    /// The label of the row's checkbox in the inbox. Equal titles must not have equal labels.
+    pub(crate) fn checkbox_label(&self) -> String {
+        let mut parts = vec![self.card.title.clone()];
+        parts.extend(self.difference.as_deref().map(text::plain));
+        parts.push(format!("requested by {}", display::requester(&self.card.summary)));
+        format!("Select: {}", parts.join(", "))
     }
 
     /// Whether "Select all" includes it. A label about another operation rules that out too,
