@@ -10,7 +10,7 @@ function localise(page) {
   for (const time of page.querySelectorAll("time")) {
     const then = new Date(time.dateTime);
     const isToday = day.format(then) === day.format(new Date());
-    if (time.closest(".history")) time.textContent = hour.format(then);
+    if (time.closest(".history .age")) time.textContent = hour.format(then);
     else if (isToday) time.textContent = `${hour.format(then)} today`;
     else if (time.matches(".in-sentence")) time.textContent = `${hour.format(then)} on ${day.format(then)}`;
     else time.textContent = `${day.format(then)}, ${hour.format(then)}`;

@@ -1,6 +1,7 @@
-//! Budget uses in the history, and its export.
+//! The history's times and budget uses, and its export.
 
 use approval_api::names::Namespace;
+use approval_client::proto::{ApprovalState, OperationResult};
 use jiff::{SignedDuration, Timestamp, ToSpan, tz::TimeZone};
 use reqwest::StatusCode;
 use serde_json::json;
@@ -13,6 +14,7 @@ use crate::{
     browser::{Browser, PHONE},
     evidence::{config_with_key_in, new_key},
     export::orders,
+    harness::request,
     poll::eventually,
     program::Person,
     samples::orders::{REFUNDS, refund, use_budget, uses},
@@ -128,4 +130,71 @@ async fn browser_groups_the_history_by_the_readers_days() {
     let days = "return await page.locator('.history tbody').evaluateAll((days) =>
         days.map((day) => [...day.querySelectorAll('.line bdi')].map((name) => name.textContent)))";
     assert_eq!(phone.run(days).await, json!([["w3", "w2"], ["w1"]]));
+}
+
+const LONG_LIVED: &str = "[actions.migrate]\npending_ttl = '3d'";
+
+/// Requests a migration, and lets two days pass.
+async fn request_two_days_ago(site: &OidcInbox, workspace: &str) -> String {
+    site.database.move_clock("-2 days").await;
+    let pending = site.backend.require_pending(request(workspace, "migrate")).await;
+    site.database.move_clock("0 days").await;
+    pending.id
+}
+
+#[tokio::test]
+async fn late_run_denial_and_stop_show_when_they_happened() {
+    let site = OidcInbox::with_policy(LONG_LIVED).await;
+    let bob = site.process.caller("bob").await;
+    let run_id = request_two_days_ago(&site, "w1").await;
+    let denial_id = request_two_days_ago(&site, "w2").await;
+    let stopped_id = request_two_days_ago(&site, "w3").await;
+
+    bob.approve(&run_id).await;
+    site.backend.require_approved(request("w1", "migrate")).await;
+    let ran = site.backend.report(&run_id, OperationResult::Succeeded, "").await.unwrap();
+    let denied = bob.deny(&denial_id).await;
+    bob.stop("w3", "").await.unwrap();
+    let stopped = bob.until_state(&stopped_id, ApprovalState::Cancelled).await;
+
+    let page = Reader::new(&site, "alice", &["approvers"]).await.read("/history").await;
+    check(&page, &["<th scope=\"col\">Requested</th>"], &[]);
+    for (approval, outcome) in [(ran, "Succeeded"), (denied, "Denied"), (stopped, "Stopped")] {
+        let row = page.split("<tr>").find(|row| row.contains(&approval.id)).unwrap();
+        let time = Timestamp::from_second(approval.close_time.unwrap().seconds).unwrap();
+        check(row, &[outcome, &time.strftime("%-d %b %Y, %H:%M UTC").to_string()], &[]);
+    }
+}
+
+#[tokio::test]
+async fn prompt_outcome_has_no_time_of_its_own() {
+    let site = OidcInbox::new().await;
+    site.process.caller("bob").await.deny(&site.request("w1", "delete_workspace").await).await;
+
+    let page = Reader::new(&site, "alice", &["approvers"]).await.read("/history").await;
+
+    assert_eq!(page.matches("<time").count(), 1, "{page}");
+}
+
+/// A phone has no column headings, and the script rewrites every time.
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn phone_labels_the_time_of_the_request_and_keeps_the_day_of_a_late_outcome() {
+    let mut phone = Browser::new(PHONE).await;
+    let site = OidcInbox::with_policy(LONG_LIVED).await;
+    let request_id = request_two_days_ago(&site, "w1").await;
+    site.database.move_clock("-1 day").await;
+    let denial = site.process.caller("bob").await.deny(&request_id).await;
+    site.database.move_clock("0 days").await;
+
+    site.log_in(&mut phone, "alice", "/history").await;
+
+    phone.picture("history-with-a-late-outcome").await;
+    let requested = phone.run("return await page.locator('.history .age').innerText()").await;
+    assert!(requested.as_str().unwrap().starts_with("Requested "), "{requested}");
+    let denied = phone.run("return await page.locator('.outcome time').innerText()").await;
+    let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+    let close_time = Timestamp::from_second(denial.close_time.unwrap().seconds).unwrap();
+    let year = close_time.to_zoned_datetime(berlin).year().to_string();
+    check(denied.as_str().unwrap(), &[&year], &["UTC"]);
 }

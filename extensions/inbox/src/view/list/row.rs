@@ -12,6 +12,7 @@ use approval_service::{
     rpc::reader::Reader,
 };
 use askama::filters::HtmlSafeOutput;
+use prost_types::Timestamp;
 
 use crate::view::{
     approval::{
@@ -21,6 +22,9 @@ use crate::view::{
     controls::buttons::Buttons,
     text::{self, Html, non_empty, sentence},
 };
+
+/// The history shows the time of an outcome that came more than this long after the request.
+const LATE_OUTCOME_SECONDS: i64 = 5 * 60;
 
 /// All strings are safe to display as they are.
 pub(crate) struct Row {
@@ -117,6 +121,14 @@ impl Row {
                 &format!(" for <span class=\"person\">{}</span>", sentence(&text::name(&person)));
         }
         HtmlSafeOutput(html)
+    }
+
+    /// When the request was approved, or used, denied or otherwise closed. `None` if that was soon
+    /// after it was made.
+    pub(crate) fn late_outcome_time(&self) -> Option<Timestamp> {
+        let time = self.card.state.time.or(self.card.summary.decide_time)?;
+        let delay_seconds = time.seconds - self.card.request_time().seconds;
+        if delay_seconds > LATE_OUTCOME_SECONDS { Some(time) } else { None }
     }
 
     /// The label of the row's checkbox in the inbox. Equal titles must not have equal labels.
