@@ -22,6 +22,7 @@ pub mod gate_answer;
 pub mod read;
 pub mod reader;
 mod receipt;
+mod rejected;
 mod renewed_caller;
 pub mod require;
 mod scope;

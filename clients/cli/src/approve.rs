@@ -18,7 +18,7 @@ use super::{
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
     find::{ApprovalRef, for_each_approval},
-    output::{context::ComparisonDetail, describe},
+    output::{context::ComparisonDetail, describe, rejected},
 };
 
 #[derive(Args)]
@@ -214,7 +214,8 @@ impl Verdict {
         let rule = self.authority.rule_of(&approval.action).await?;
         let earlier = self.authority.to_compare_with(approval).await;
         let comparison = describe::compare(approval, earlier.as_ref(), &rule)?;
-        describe::full(approval, &rule, comparison.as_ref(), ComparisonDetail::Folded)?
+        let rejected = rejected::read_titles(&self.authority, approval, &rule).await;
+        describe::full(approval, &rule, &rejected, comparison.as_ref(), ComparisonDetail::Folded)?
             .print(io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {

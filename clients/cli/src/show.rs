@@ -9,7 +9,7 @@ use super::{
     authority::CommonArgs,
     exit::CommandFailure,
     find::ApprovalRef,
-    output::{Output, context::ComparisonDetail, describe},
+    output::{Output, context::ComparisonDetail, describe, rejected},
 };
 
 #[derive(Args)]
@@ -40,10 +40,11 @@ impl Show {
             Output::Text => {
                 let rule = authority.rule_of(&approval.action).await?;
                 let earlier = authority.to_compare_with(&approval).await;
+                let rejected = rejected::read_titles(&authority, &approval, &rule).await;
                 let detail =
                     if self.full { ComparisonDetail::Full } else { ComparisonDetail::Folded };
                 let comparison = describe::compare(&approval, earlier.as_ref(), &rule)?;
-                describe::full(&approval, &rule, comparison.as_ref(), detail)?
+                describe::full(&approval, &rule, &rejected, comparison.as_ref(), detail)?
                     .print(io::stdout(), anstream::stdout().lock())?;
             }
             Output::Json => {

@@ -1,6 +1,6 @@
 //! Formats an approval for a terminal. Nothing of the request itself is left out.
 
-use std::{fmt::Write, io, os::fd::AsFd};
+use std::{collections::HashMap, fmt::Write, io, os::fd::AsFd};
 
 use approval_api::{
     digest::{Context, RequestHash},
@@ -23,6 +23,10 @@ use crate::exit::{CommandFailure, Exit};
 
 /// The length of a reason in a list: two lines.
 const MAX_REASON_CHARS: usize = 130;
+
+/// Escaped lines such as `Denied: Delete payments-prod in ops`, by the ids of the denied or revoked
+/// requests that an approval's notices quote.
+pub(crate) type RejectedTitles = HashMap<String, String>;
 
 /// An approval as `show` and `approve` print it.
 pub(crate) struct Description {
@@ -56,6 +60,7 @@ pub(crate) fn compare(
 pub(crate) fn full(
     approval: &Approval,
     rule: &ActionPolicy,
+    rejected: &RejectedTitles,
     comparison: Option<&Comparison>,
     detail: ComparisonDetail,
 ) -> Result<Description, CommandFailure> {
@@ -67,7 +72,7 @@ pub(crate) fn full(
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
 
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    lines.add_notices(approval.notices());
+    lines.add_notices(approval.notices(), rejected);
     if !is_open {
         lines.add_state(approval);
     }
@@ -253,7 +258,7 @@ pub(crate) struct Lines(pub(crate) String);
 
 impl Lines {
     /// Adds the notices. Those about earlier requests form a paragraph with headings.
-    fn add_notices(&mut self, notices: &[Notice]) {
+    fn add_notices(&mut self, notices: &[Notice], rejected: &RejectedTitles) {
         let mut heading = None;
         for notice in notices {
             if display::notices::heading(notice) != heading {
@@ -264,7 +269,8 @@ impl Lines {
 
             let label = if notice.warning { "warning" } else { "note" };
             let style = if notice.emphasized { TITLE } else { anstyle::Style::new() };
-            self.add(label, &format!("{style}{}{style:#}", sentence(notice)));
+            let title = after("\n", rejected.get(&notice.approval_id).map_or("", String::as_str));
+            self.add(label, &format!("{style}{}{style:#}{title}", sentence(notice)));
             let quote = after(": ", &Visible(&notice.quote).to_string());
             self.add("see", &format!("{}{quote}", Visible(&notice.approval_id)));
         }
@@ -313,14 +319,17 @@ impl Lines {
 mod tests {
     use super::*;
 
+    fn body(approval: &Approval) -> String {
+        let rule = ActionPolicy::default();
+        full(approval, &rule, &RejectedTitles::new(), None, ComparisonDetail::Folded).unwrap().body
+    }
+
     #[test]
     fn an_approver_sees_whether_the_user_may_approve_too() {
         for self_approval in [false, true] {
             let on_behalf_of = "sam".to_owned();
             let approval = Approval { self_approval, on_behalf_of, ..Default::default() };
-            let shown = full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded)
-                .unwrap()
-                .body;
+            let shown = body(&approval);
             assert_eq!(shown.contains("allows self-approval"), self_approval);
         }
     }
@@ -335,8 +344,7 @@ mod tests {
         };
         let view = proto::ReaderView { notices: vec![notice], ..Default::default() };
         let approval = Approval { reader_view: Some(view), ..Default::default() };
-        let shown =
-            full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded).unwrap().body;
+        let shown = body(&approval);
         assert!(shown.contains(r"New\u{1b}") && shown.contains(r"no\u{1b}"), "{shown}");
     }
 

@@ -51,7 +51,7 @@ impl Listing {
 }
 
 /// An approval's context, or an empty one if it has none that is valid.
-fn context_of(approval: &Approval) -> Context {
+pub(super) fn context_of(approval: &Approval) -> Context {
     let parsed = approval.context.as_ref().and_then(|object| context(object).ok());
     parsed.unwrap_or_else(|| Context::from_canonical("{}"))
 }

@@ -15,6 +15,7 @@ pub(super) mod groups;
 pub(super) mod json;
 pub(super) mod listing;
 pub(super) mod page;
+pub(super) mod rejected;
 pub(super) mod table;
 pub(super) mod times;
 pub(super) mod wrap;

@@ -60,3 +60,18 @@ pub fn heading(notice: &Notice) -> Option<&'static str> {
 pub fn is_about_others(notice: &Notice) -> bool {
     notice.scope() == NoticeScope::Action
 }
+
+/// The id of the request for another operation that a notice reports as denied, revoked or sent
+/// back for a change. `None` for other notices, and if the reader may not see that request.
+///
+/// Such a notice quotes the approver. "That is production." is misleading beside a harmless
+/// request, so pages and `show` also read the rejected request, and name it.
+pub fn rejected_id(notice: &Notice) -> Option<&str> {
+    let is_rejection = matches!(
+        notice.kind(),
+        NoticeKind::RecentDenials
+            | NoticeKind::RecentRevocation
+            | NoticeKind::ActionChangeRequested
+    );
+    if is_rejection && !notice.approval_id.is_empty() { Some(&notice.approval_id) } else { None }
+}

@@ -17,13 +17,17 @@ pub struct SharedNotice<'a> {
 }
 
 impl SharedNotice<'_> {
-    /// `Applies to 19 requests in ops.` `workspace` formats and escapes an id and a display name.
+    /// `This warning concerns 19 pending requests in ops.` `workspace` formats and escapes an id and
+    /// a display name.
     pub fn applies_to(&self, workspace: fn(&str, &str) -> String) -> String {
         let first = self.first_request;
         let workspace = workspace(&first.workspace_id, first.workspace_name());
         match self.request_count {
-            1 => format!("Applies to 1 request in {workspace}: {}", Sentence(&first.title)),
-            count => format!("Applies to {count} requests in {workspace}."),
+            1 => format!(
+                "This warning concerns 1 pending request in {workspace}: {}",
+                Sentence(&first.title)
+            ),
+            count => format!("This warning concerns {count} pending requests in {workspace}."),
         }
     }
 }
@@ -84,9 +88,9 @@ mod tests {
             shared(group.iter()).iter().map(|one| one.applies_to(|id, _| id.to_owned())).collect();
 
         let expected = [
-            "Applies to 2 requests in w1.",
-            "Applies to 1 request in w2: Pay",
-            "Applies to 1 request in w1: Pay",
+            "This warning concerns 2 pending requests in w1.",
+            "This warning concerns 1 pending request in w2: Pay",
+            "This warning concerns 1 pending request in w1: Pay",
         ];
         assert_eq!(lines, expected);
     }

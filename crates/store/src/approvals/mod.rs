@@ -19,6 +19,7 @@ use super::{
 };
 use crate::workspaces;
 
+mod by_id;
 pub(super) mod columns;
 pub(super) mod decode;
 pub mod due;

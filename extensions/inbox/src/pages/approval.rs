@@ -112,10 +112,13 @@ pub(super) async fn render_page(
     };
     let login = login_again_path(&this);
     let changes = link("/changes", namespace, &[]);
+    let notices: Vec<_> = card.summary.notices().iter().collect();
+    let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
+    let rejected = rejected.map_err(|error| user.problem(&error))?;
     let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
 
     let _permit = inbox.admission.layouts.acquire().await;
-    let (card, details) = request.lay_out();
+    let (card, details) = request.lay_out(&rejected);
     let page = ApprovalPage {
         has_just_decided,
         layout,

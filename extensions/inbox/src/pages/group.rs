@@ -6,8 +6,9 @@
 use std::collections::{HashMap, HashSet};
 
 use approval_api::{escape::exact, proto::ActionPolicy};
+use approval_core::error::Error;
 use approval_display::{
-    groups,
+    groups, notices,
     summary::{Fields, Summary, Value},
 };
 use approval_service::proto::policy::presentation;
@@ -16,9 +17,10 @@ use axum::{http::StatusCode, response::Response};
 
 use super::list_query::ListQuery;
 use crate::{
+    Inbox,
     auth::session::CurrentUser,
     view::{
-        approval::notices::Earlier,
+        approval::{notices::Earlier, rejected::RejectedTitles},
         controls::{buttons::Buttons, decision::DecisionControls},
         layout::{Layout, redirect, render},
         list::{
@@ -92,9 +94,10 @@ struct GroupPage {
 
 impl GroupPage {
     /// The lines above the group's notices, which must not push a flagged request off the screen.
+    /// Empty if there are no notices.
     fn first_lines(&self) -> &[RequestLine] {
         if self.earlier.is_empty() {
-            return &self.lines;
+            return &[];
         }
         &self.lines[..self.lines.iter().take_while(|line| line.row.is_flagged()).count()]
     }
@@ -106,23 +109,25 @@ impl GroupPage {
 
 /// `mine` are the requests that the person can approve, and `others` the rest. `omitted` counts
 /// the requests that were too large to list.
-pub(super) fn render_page(
+pub(super) async fn render_page(
+    inbox: &Inbox,
     user: &CurrentUser,
     query: &ListQuery,
     mut mine: Vec<Row>,
     others: Vec<Row>,
     omitted: usize,
     links: Links,
-) -> Response {
+) -> Result<Response, Error> {
     mine.extend(others);
     let Some(Group { mut rows, .. }) = Group::new(mine) else {
-        return redirect(&user.layout("", "").waiting);
+        return Ok(redirect(&user.layout("", "").waiting));
     };
 
     let heading = heading_html(&groups::heading(&rows[0].card.summary, rows.len(), text::name));
     let title = groups::heading(&rows[0].card.summary, rows.len(), exact);
     let omitted = omitted + rows.len().saturating_sub(MAX_GROUP_LINES);
     rows.truncate(MAX_GROUP_LINES);
+    let earlier = read_earlier(inbox, user, &rows).await?;
 
     let is_reason_shared = rows.iter().all(|row| row.reason == rows[0].reason);
     let reason = if is_reason_shared { rows[0].reason.clone() } else { None };
@@ -144,7 +149,6 @@ pub(super) fn render_page(
         common.clear();
     }
 
-    let earlier = Earlier::of_group(&rows);
     let has_different_labels = rows.iter().any(|row| row.shared_labels != rows[0].shared_labels);
 
     let ambiguous = ambiguous_titles(&rows);
@@ -185,7 +189,20 @@ pub(super) fn render_page(
         has_different_labels,
         omitted,
     };
-    render(StatusCode::OK, &page)
+    Ok(render(StatusCode::OK, &page))
+}
+
+/// The group's notices about other operations, with the titles of the requests that they quote.
+async fn read_earlier(inbox: &Inbox, user: &CurrentUser, rows: &[Row]) -> Result<Earlier, Error> {
+    let pending: Vec<_> = rows.iter().map(|row| (&row.card.summary, &row.parameters)).collect();
+    let shared = notices::shared(rows.iter().map(|row| &row.card.summary));
+    let notices: Vec<_> = shared.iter().map(|one| one.notice).collect();
+
+    let rejected = inbox.service.rejected_requests(&user.caller, &user.namespace, &notices).await?;
+
+    let rejected: Vec<_> = rejected.iter().collect();
+    let titles = RejectedTitles::new(&rejected, &pending, user.caller.policy());
+    Ok(Earlier::of_group(rows, &titles))
 }
 
 /// A title does not identify its workspace if another one has the same name and shortened id.

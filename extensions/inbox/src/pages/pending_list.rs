@@ -124,7 +124,7 @@ async fn render_page(
     let can_select = mine.len() > 1;
     if query.is_group() && mine.len() + others.len() > 0 {
         let links = group::Links { current_url, older, changes };
-        return Ok(group::render_page(user, query, mine, others, found.omitted, links));
+        return group::render_page(inbox, user, query, mine, others, found.omitted, links).await;
     }
 
     let page = PendingListPage {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use approval_core::approval::ApprovalView;
 use approval_service::proto::links::{link, page_of};
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
@@ -97,6 +98,10 @@ pub(super) async fn render_page(
         }
     }
 
+    let notices: Vec<_> = requests.iter().flat_map(|one| one.card.summary.notices()).collect();
+    let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
+    let rejected = rejected.map_err(|error| user.problem(&error))?;
+
     let page = ReviewPage {
         layout: user.layout("", ""),
         controls: DecisionControls { typed: reason, ..DecisionControls::default() },
@@ -105,12 +110,12 @@ pub(super) async fn render_page(
         ..ReviewPage::default()
     };
     let _permit = inbox.admission.layouts.acquire().await;
-    Ok(render(StatusCode::OK, &page.with_requests(requests)))
+    Ok(render(StatusCode::OK, &page.with_requests(requests, &rejected)))
 }
 
 impl ReviewPage {
     /// Lays out requests until the page is full.
-    fn with_requests(mut self, requests: Vec<FullRequest>) -> Self {
+    fn with_requests(mut self, requests: Vec<FullRequest>, rejected: &[ApprovalView]) -> Self {
         let ids: Vec<Uuid> = requests.iter().map(|request| request.approval.id()).collect();
         let mut screen_lines = 0;
         for (index, request) in requests.into_iter().enumerate() {
@@ -124,7 +129,7 @@ impl ReviewPage {
                 continue;
             }
 
-            let (card, details) = request.lay_out();
+            let (card, details) = request.lay_out(rejected);
             screen_lines += details.total_screen_lines();
             if self.open.is_empty() || screen_lines <= MAX_SCREEN_LINES {
                 self.must_log_in |= card.buttons == Buttons::Login;

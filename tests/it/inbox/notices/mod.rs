@@ -3,6 +3,7 @@
 mod history;
 mod order;
 mod scenes;
+mod titles;
 
 use approval_client::proto::{Approval, Notice, NoticeKind, NoticeScope};
 use tonic::Code;

@@ -98,8 +98,8 @@ async fn notice_about_another_operation_is_said_once_and_moves_no_row() {
         let (words, label, quote) = scenes::wording(kind);
         // Only one of the previews has a variant that ran.
         let (routine, applies_to) = match kind {
-            NoticeKind::VariantRan => (17, "Applies to 1 request in"),
-            _ => (0, "Applies to 19 requests in"),
+            NoticeKind::VariantRan => (17, "This warning concerns 1 pending request in"),
+            _ => (0, "This warning concerns 19 pending requests in"),
         };
 
         let path = group_path(kind, "delete");
@@ -175,7 +175,10 @@ async fn denial_in_a_group_leaves_the_odd_request_first_and_the_rest_selectable(
     alice.deny(&payments).await;
     phone.open(&site.url(&path)).await;
     let screen = phone.text_on_screen().await;
-    assert_in_order(&screen, &["billing-prod", REASON, "Select 18 anyway"]);
+    assert_in_order(
+        &screen,
+        &["billing-prod", "Denied: Delete payments-prod", REASON, "Select 18 anyway"],
+    );
     check(&screen, &[], &["Select all"]);
     phone.picture("group-after-denial").await;
     phone.check().await;

@@ -5,4 +5,5 @@ pub(super) mod colour;
 pub(crate) mod notices;
 pub(super) mod quorum;
 pub(crate) mod quotation;
+pub(crate) mod rejected;
 pub(crate) mod status;

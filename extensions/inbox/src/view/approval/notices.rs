@@ -1,12 +1,18 @@
 //! The notices about earlier requests, for a request's page and for a group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use approval_api::{escape::prose, proto::Notice};
 use approval_display::notices::{heading, shared};
 use askama::Template;
 
-use super::card::Card;
+use super::{
+    card::Card,
+    rejected::{RejectedTitle, RejectedTitles},
+};
 use crate::view::{
     layout::notice_html,
     list::row::Row,
@@ -28,23 +34,25 @@ struct Line {
     is_warning: bool,
     is_emphasized: bool,
     link: Option<String>,
+    /// The text of the link, if the page has read the request.
+    title: Option<Arc<RejectedTitle>>,
     quote: Option<String>,
     /// In a group, the requests that have this notice.
     applies_to: Option<Html>,
 }
 
 impl Earlier {
-    pub(crate) fn of_request(card: &Card) -> Self {
+    pub(crate) fn of_request(card: &Card, titles: &RejectedTitles) -> Self {
         let notices = card.summary.notices().iter().filter(|notice| heading(notice).is_some());
-        Self::new(notices.map(|notice| Line::new(notice, card)).collect())
+        Self::new(notices.map(|notice| Line::new(notice, card, titles)).collect())
     }
 
     /// Has only the notices about other operations, because the rows show the rest.
-    pub(crate) fn of_group(rows: &[Row]) -> Self {
+    pub(crate) fn of_group(rows: &[Row], titles: &RejectedTitles) -> Self {
         let mut lines = Vec::new();
         for one in shared(rows.iter().map(|row| &row.card.summary)) {
             let applies_to = Some(sentence(&one.applies_to(text::workspace)));
-            lines.push(Line { applies_to, ..Line::new(one.notice, &rows[0].card) });
+            lines.push(Line { applies_to, ..Line::new(one.notice, &rows[0].card, titles) });
         }
         Self::new(lines)
     }
@@ -61,16 +69,27 @@ impl Earlier {
     pub(crate) fn is_empty(&self) -> bool {
         self.lines.is_empty()
     }
+
+    /// The titles and the quotations, which can be long.
+    pub(crate) fn quoted_texts(&self) -> Vec<&str> {
+        let mut texts = Vec::new();
+        for line in &self.lines {
+            texts.extend(line.title.as_ref().map(|title| title.plain.as_str()));
+            texts.extend(line.quote.as_deref());
+        }
+        texts
+    }
 }
 
 impl Line {
-    fn new(notice: &Notice, card: &Card) -> Self {
+    fn new(notice: &Notice, card: &Card, titles: &RejectedTitles) -> Self {
         Self {
             heading: heading(notice),
             sentence: notice_html(notice),
             is_warning: notice.warning,
             is_emphasized: notice.emphasized,
             link: if notice.approval_id.is_empty() { None } else { Some(card.link_to(notice)) },
+            title: titles.get(notice),
             quote: non_empty(prose(notice.quote.trim())),
             applies_to: None,
         }

@@ -7,7 +7,7 @@ use approval_api::{
     proto::{self, Notice, NoticeKind},
 };
 use approval_core::approval::ApprovalView;
-use approval_display::notices;
+use approval_display::{notices, summary::Summary};
 use approval_layout::{
     comparison::Comparison,
     parameters::{HighlightGroup, Parameters, screen_lines},
@@ -24,7 +24,11 @@ use super::{
     overview::Overview,
 };
 use crate::view::{
-    approval::card::{Card, has_request_in_title},
+    approval::{
+        card::{Card, has_request_in_title},
+        notices::Earlier,
+        rejected::RejectedTitles,
+    },
     text::Html,
 };
 
@@ -37,6 +41,8 @@ const MAX_SCROLLED_LINES: usize = 1_000;
 /// The operation in full: where it is, and its parameters.
 pub(crate) struct OperationDetails {
     pub(crate) overview: Overview,
+    /// The notices about earlier requests.
+    pub(crate) earlier: Earlier,
     /// The names of the workspace and its ancestors, from the root.
     pub(crate) breadcrumbs: Vec<String>,
     pub(crate) parameters: Parameters,
@@ -84,8 +90,7 @@ impl OperationDetails {
             Some(_) | None => 0,
         };
         let approvers = 2 * self.approvers.verdicts.len() + self.approvers.open_places.len();
-        let quotes = card.summary.notices().iter().filter(|notice| !notice.quote.is_empty());
-        let quoted: usize = quotes.map(|notice| screen_lines(&notice.quote)).sum();
+        let quoted: usize = self.earlier.quoted_texts().into_iter().map(screen_lines).sum();
         texts + quoted + approvers + self.parameters.screen_lines() + compared
             > MAX_SHORT_PAGE_LINES
     }
@@ -145,8 +150,9 @@ pub(crate) struct FullRequest {
 
 impl FullRequest {
     /// This is slow for a large context, so call it only with a permit of
-    /// [`Admission::layouts`](crate::admission::Admission::layouts).
-    pub(crate) fn lay_out(self) -> (Card, OperationDetails) {
+    /// [`Admission::layouts`](crate::admission::Admission::layouts). `rejected` has the requests that
+    /// the page's notices quote.
+    pub(crate) fn lay_out(self, rejected: &[ApprovalView]) -> (Card, OperationDetails) {
         let operation = &self.approval.request.operation;
         let rule = self.policy.display_rule(operation);
         let layout_rule = presentation(&rule);
@@ -173,7 +179,9 @@ impl FullRequest {
             http_request.as_ref().and_then(|request| request_heading(&rule, request))
         };
 
+        let titles = self.rejected_titles(rejected, &layout_rule);
         let details = OperationDetails {
+            earlier: Earlier::of_request(&self.card, &titles),
             overview: self.overview,
             breadcrumbs: self.breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
@@ -188,6 +196,24 @@ impl FullRequest {
             needs_passkey: self.needs_passkey,
         };
         (self.card, details)
+    }
+
+    /// The titles of those requests in `rejected` that this request's own notices quote.
+    fn rejected_titles(
+        &self,
+        rejected: &[ApprovalView],
+        rule: &proto::ActionPolicy,
+    ) -> RejectedTitles {
+        let summary = &self.card.summary;
+        let ids: Vec<&str> = summary.notices().iter().filter_map(notices::rejected_id).collect();
+        let quoted: Vec<&ApprovalView> =
+            rejected.iter().filter(|one| ids.contains(&one.id().to_string().as_str())).collect();
+        if quoted.is_empty() {
+            return RejectedTitles::default();
+        }
+
+        let parameters = Summary::new(&self.approval.request.operation.context, rule);
+        RejectedTitles::new(&quoted, &[(summary, &parameters)], &self.policy)
     }
 
     /// The parameters with their differences from the earlier command marked, and the old words.
