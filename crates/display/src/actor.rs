@@ -71,7 +71,7 @@ pub struct RowRequester {
     pub principal: String,
     /// Shortened. Empty if there is none.
     pub alias: String,
-    /// Empty if it asks for nobody.
+    /// The person for whom it asks. Empty if there is none.
     pub person: String,
 }
 
@@ -104,7 +104,7 @@ pub fn verdict_groups(verdict: &Verdict, name: fn(&str) -> String) -> String {
     verdict.groups.iter().map(|group| name(subject(group))).collect::<Vec<_>>().join(", ")
 }
 
-/// Like [`requester`], but starts with `principal`, and formats names with `name`.
+/// The [`requester`] with `principal` in place of its own. `name` formats the names.
 pub fn requester_with_alias(
     approval: &Approval,
     principal: &str,
@@ -134,7 +134,8 @@ fn may_look_like_you(name: &str) -> bool {
         && pairs.all(|(found, letter)| !found.is_ascii() || found.eq_ignore_ascii_case(&letter))
 }
 
-/// Never true in a notification, which has several readers.
+/// Whether the request was made for the reader. Never true in a notification, which has several
+/// readers.
 pub(crate) fn is_for_reader(approval: &Approval) -> bool {
     approval.reader_view.as_ref().is_some_and(|view| view.on_behalf_of_caller)
 }

@@ -82,7 +82,7 @@ fn decode(body: &str) -> Option<Fields<'_>> {
 pub trait JsonNode: Sized {
     type Name: Borrow<str> + Ord;
 
-    /// `None` unless the value is an object.
+    /// The value's fields. `None` unless it is an object.
     fn fields_mut(&mut self) -> Option<&mut BTreeMap<Self::Name, Self>>;
 }
 
@@ -145,7 +145,7 @@ fn format_amount(fields: &Fields<'_>, name: &str, money: &Money) -> Option<Strin
 pub struct CommandLine {
     /// The number of its line in the field, from 1.
     pub number: usize,
-    /// Not escaped.
+    /// The command's text, not escaped.
     pub source: String,
     /// Whether a built-in shell rule matches it.
     pub is_dangerous: bool,

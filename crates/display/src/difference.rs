@@ -117,7 +117,8 @@ fn excerpts(column: &Column<'_>) -> Vec<String> {
     if short.is_some() { parts.collect() } else { parts.map(|part| exact(&part)).collect() }
 }
 
-/// `None` unless all values are digests, and different digests keep different excerpts.
+/// A short form of each value. `None` unless all values are digests, and different digests keep
+/// different excerpts.
 fn short_digests(column: &Column<'_>) -> Option<Vec<String>> {
     let values: Vec<&str> =
         column.iter().map(|(_, value)| value.json().trim_matches('"')).collect();

@@ -188,7 +188,8 @@ fn enum_cell(name: &str, prefix: &str) -> String {
     name.trim_start_matches(prefix).to_ascii_lowercase()
 }
 
-/// Empty if the context was erased, because `{}` would say that there were no parameters.
+/// The context as JSON. Empty if it was erased, because `{}` would say that there were no
+/// parameters.
 fn context_cell(context: Option<&Struct>, is_erased: bool) -> Result<String, String> {
     Ok(if is_erased {
         String::new()

@@ -21,7 +21,7 @@ pub fn sentences(approval: &Approval, name: fn(&str) -> String) -> String {
     sentences.join(" ")
 }
 
-/// The same as [`sentences`], within a line: `1 of 2 approvals, waiting for someone in security`.
+/// The [`sentences`] as part of a line: `1 of 2 approvals, waiting for someone in security`.
 pub fn clauses(approval: &Approval) -> String {
     let mut clauses = Vec::new();
     clauses.extend(count(approval));
@@ -31,7 +31,8 @@ pub fn clauses(approval: &Approval) -> String {
     clauses.join(", ")
 }
 
-/// For a row of a list: `1 of 3 · needs dba, leads`. Empty whenever [`sentences`] is.
+/// The quorum's progress for a row of a list: `1 of 3 · needs dba, leads`. Empty whenever
+/// [`sentences`] is.
 pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
     let Some(hints) = hints_if_waiting(approval) else {
         return String::new();

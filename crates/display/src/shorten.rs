@@ -9,7 +9,7 @@ pub(super) const LEAD_CHARS: usize = 20;
 /// The length of an MD5 digest, the shortest in common use.
 const MIN_DIGEST_CHARS: usize = 32;
 
-/// Enough to recognise a commit.
+/// The number of digits in a shortened digest, which is enough to recognise a commit.
 const SHORT_DIGEST_CHARS: usize = 12;
 
 /// Whether a value, with or without its quotes, looks like a digest or a commit. A long decimal

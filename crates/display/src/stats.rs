@@ -67,7 +67,7 @@ pub fn hints(stats: &Stats) -> Vec<String> {
     hints
 }
 
-/// Always false if the sample is too small.
+/// Whether `part` is at least this percentage of `whole`. Always false if the sample is too small.
 fn reaches_percent(part: i32, whole: i32, percent: i64) -> bool {
     whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
 }

@@ -15,15 +15,15 @@ pub const UNREGISTERED_NOTE: &str = "(not a registered id)";
 /// Displays as `everything in w1 for sam in the namespace acme`. Its fields are not escaped.
 #[derive(Clone, Copy, Debug)]
 pub struct StopScope<'a> {
-    /// `None` only if the reader has no other namespace, or the text around it names this one.
-    /// Otherwise "everything" would promise that all tenants are stopped.
+    /// The stopped namespace. `None` only if the reader has no other namespace, or the text around
+    /// it names this one. Otherwise "everything" would promise that all tenants are stopped.
     pub namespace: Option<&'a str>,
-    /// Empty for all workspaces.
+    /// The root of the stopped subtree. Empty if all workspaces are stopped.
     pub workspace_id: &'a str,
-    /// Empty if it is unknown.
+    /// That workspace's display name. Empty if it is unknown.
     pub workspace_name: &'a str,
     pub workspace_unregistered: bool,
-    /// Empty for everybody.
+    /// The stopped principal or person. Empty if everybody is stopped.
     pub requester: &'a str,
 }
 

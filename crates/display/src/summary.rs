@@ -86,7 +86,7 @@ impl Summary {
         }
     }
 
-    /// At most [`MAX_FIELDS`], and [`OTHER_FIELDS`].
+    /// The parameters: at most [`MAX_FIELDS`], and [`OTHER_FIELDS`] if there are more.
     pub fn fields(&self) -> &Fields {
         &self.fields
     }
@@ -107,7 +107,7 @@ impl Value {
         Self { json: serde_json::Value::from(text).to_string(), money: None }
     }
 
-    /// Not escaped.
+    /// The value's JSON, not escaped.
     pub(crate) fn json(&self) -> &str {
         &self.json
     }

@@ -25,7 +25,7 @@ const UUID_CHARS: usize = 36;
 pub struct NameMatch {
     pub id: String,
     pub name: String,
-    /// Empty if the parent has no name, or the caller may not list it.
+    /// The parent's display name. Empty if it has none, or the caller may not list the parent.
     pub parent_name: String,
 }
 

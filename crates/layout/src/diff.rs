@@ -22,14 +22,15 @@ const MAX_UNTIMED_PAIRS: usize = 250_000;
 /// removed the new one.
 pub(super) struct Diff {
     pub(super) lines: Vec<ValueLine>,
-    /// If so, all old lines are removed and all new lines added.
+    /// Whether the comparison took too long. If so, all old lines are removed and all new lines
+    /// added.
     pub(super) timed_out: bool,
 }
 
 struct TimedOut;
 
 impl Diff {
-    /// `None` stands for a missing value.
+    /// Compares two values. `None` stands for a missing one.
     pub(super) fn new(old: Option<&Node>, new: Option<&Node>, timeout: Duration) -> Self {
         let mut differ = Differ { lines: Vec::new(), deadline: Instant::now() + timeout };
         let timed_out = differ.optional(Label::None, 0, old, new).is_err();

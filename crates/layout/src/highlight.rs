@@ -102,8 +102,8 @@ impl Match<'_> {
         !line.text.contains('\\') && shown == normalise(&line.source).matches(&self.words).count()
     }
 
-    /// Its words in an escaped text. `DROP ` skips `dropped`, because an excerpt around that word
-    /// would make the warning look like a false alarm.
+    /// The positions of the match's words in an escaped text. `DROP ` skips `dropped`, because an
+    /// excerpt around that word would make the warning look like a false alarm.
     fn ranges_in(&self, text: &str) -> Vec<Range<usize>> {
         let text = text.to_ascii_lowercase();
         let Self { pattern, words, continues, .. } = self;

@@ -53,7 +53,7 @@ struct Indentation {
 }
 
 enum Label {
-    /// Escaped.
+    /// A field's name, escaped.
     Key(String),
     /// `names` are the item's identifying fields, such as `name: web`. Escaped.
     Item { index: usize, names: Vec<String> },

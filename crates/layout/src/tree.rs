@@ -46,7 +46,7 @@ pub(super) enum Label<'a> {
 /// Which side of a diff has a line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Change {
-    /// Both, or the line is not part of a diff.
+    /// Both sides have the line, or it is not part of a diff.
     #[default]
     Same,
     Removed,
@@ -57,12 +57,12 @@ pub enum Change {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ValueLine {
     pub change: Change,
-    /// Escaped, and without line breaks.
+    /// The line's text, escaped and without line breaks.
     pub text: String,
-    /// Its number, from 1, in a multi-line string or a long diff. Only a string's removed line has
-    /// its number in the old value.
+    /// The line's number, from 1, in a multi-line string or a long diff. Only a string's removed
+    /// line has its number in the old value.
     pub number: Option<usize>,
-    /// For a changed or highlighted line of a request: a number that is unique in that request.
+    /// A number that is unique in the request. Only changed and highlighted lines have one.
     pub anchor: Option<usize>,
     /// Whether the line is part of a multi-line string. Unmarked, such lines look like fields.
     pub is_verbatim: bool,
@@ -81,7 +81,8 @@ pub struct ValueLine {
     pub(super) source: String,
     /// The name of the field that starts on this line, not escaped.
     pub(super) key: Option<String>,
-    /// For a changed or highlighted line: its [path](crate::key_paths) within its block. Escaped.
+    /// The line's escaped [path](crate::key_paths) within its block. Only changed and highlighted
+    /// lines have one.
     pub(super) path: String,
 }
 

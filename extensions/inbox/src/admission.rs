@@ -42,10 +42,12 @@ pub const MAX_CONNECTIONS: usize = 1_000;
 /// contexts while it is built. The stop's pages have the same number again.
 pub(crate) const MAX_CONCURRENT_PAGES: usize = 8;
 
-/// Two, so that one large request does not hold up the pages of all others.
+/// The maximum number of pages that are laid out at once. With only one, a large request would hold
+/// up the pages of all others.
 const MAX_CONCURRENT_LAYOUTS: usize = 2;
 
-/// Each download holds a few megabytes while the browser does not read.
+/// The maximum number of one person's concurrent downloads. Each holds a few megabytes while the
+/// browser does not read.
 const MAX_EXPORTS_PER_PERSON: usize = 2;
 
 /// A form with hundreds of decisions takes megabytes, and queues many commands.
@@ -85,7 +87,7 @@ pub(crate) enum Entrance {
     StopPage,
     /// Commits without a turn, and is never refused. A page in its response takes a turn.
     Form,
-    /// Like `Form`, with a stop's page in its response.
+    /// A `Form` whose response is one of the stop's pages.
     StopForm,
     /// A passkey's prompt. A denial may need one, so it is never refused, and does not count
     /// towards the total of pages.
@@ -97,7 +99,8 @@ pub(crate) enum Entrance {
 /// The limits that all routes share. The semaphores are never closed.
 pub(crate) struct Admission {
     pub(crate) slots: PageLimits,
-    /// Until a session has been read, its key is all that tells people apart.
+    /// Limits the concurrent reads of each session. Until a session has been read, its key is all
+    /// that tells people apart.
     session_reads: Shares<(KeyHash, Entrance)>,
     pages: Arc<Semaphore>,
     stop_pages: Arc<Semaphore>,

@@ -22,7 +22,7 @@ use crate::view::layout::Problem;
 /// displayed and as selected.
 const MAX_FORM_BYTES: usize = 80 * 1024;
 
-/// About twice as many as a group's page sends.
+/// The maximum number of a form's fields: about twice as many as a group's page sends.
 const MAX_FORM_FIELDS: usize = 1_000;
 
 /// A field's value without surrounding white space.

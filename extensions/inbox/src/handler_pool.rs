@@ -20,8 +20,9 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::admission::MAX_CONCURRENT_PAGES;
 
-/// More than the two kinds of pages can occupy with all their permits, so they cannot hold up
-/// forms and logins. No thread is reserved: forms and logins can occupy all of them.
+/// The pool's size. It is more than the two kinds of pages can occupy with all their permits, so
+/// they cannot hold up forms and logins. No thread is reserved: forms and logins can occupy all of
+/// them.
 const THREADS: usize = 3 * MAX_CONCURRENT_PAGES;
 
 /// The threads that build pages. A handler occupies one only while it computes.

@@ -72,7 +72,7 @@ struct Inbox {
 }
 
 impl Inbox {
-    /// `None`: people sign in another way.
+    /// The passkey verifier. `None` if people sign in another way.
     fn passkeys(&self) -> Option<&Passkeys> {
         match &self.login {
             LoginMethod::Passkeys(passkeys) => Some(passkeys),

@@ -43,7 +43,7 @@ fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)>
     ]
 }
 
-/// These handlers get no user, and so cannot read approvals.
+/// The routes that need no session. Their handlers get no user, and so cannot read approvals.
 fn anonymous_routes() -> Router<Arc<Inbox>> {
     Router::new()
         .route("/login", get(login::start_login).post(passkeys::sign_in))

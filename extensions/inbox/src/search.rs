@@ -96,7 +96,7 @@ impl Inbox {
     }
 }
 
-/// The same test for the use of a budget, which is shown without the workspace's name.
+/// Whether a budget use contains the words. It is shown without the workspace's name.
 fn matches_use(event: &BudgetUseEvent, policy: &Policy, words: &str) -> bool {
     words.is_empty()
         || operation_matches(

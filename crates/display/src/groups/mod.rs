@@ -202,7 +202,7 @@ fn mark_differing(operations: &[usize], column: &Column<'_>, marks: &mut [Rarity
     }
 }
 
-/// `None` if the operation's value is missing or long.
+/// The pattern of an operation's value. `None` if the value is missing or long.
 fn pattern_in(column: &Column<'_>, operation: usize) -> Option<String> {
     let position = column.binary_search_by_key(&operation, |(index, _)| *index).ok()?;
     let (_, value) = column[position];

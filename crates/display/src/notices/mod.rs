@@ -119,7 +119,8 @@ fn shell_warnings(approval: &Approval) -> &[ShellWarning] {
     approval.display_hints.as_ref().map_or(&[], |hints| &hints.shell_warnings)
 }
 
-/// It has no label, because nearly every command that is held matches a rule.
+/// The warning about a shell command. It has no label, because nearly every command that is held
+/// matches a rule.
 fn dangerous_command(found: &ShellWarning) -> Notice {
     let others = match found.match_count {
         ..=1 => String::new(),
@@ -176,7 +177,7 @@ fn uncounted_verdicts(count: usize) -> Option<Notice> {
     Some(warning(NoticeKind::UncountedVerdicts, "Verdict not counted", message))
 }
 
-/// These describe the parameters, so they stay after the decision, but only as notes.
+/// The notices about the parameters. They stay after the decision, but only as notes.
 fn about_context(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
     if let Some(time) = approval.erase_time {
         let message = Message::at("Its names, reasons and parameters were erased", time, ".");

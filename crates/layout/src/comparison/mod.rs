@@ -162,7 +162,8 @@ fn differing_fields([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> O
     }
 }
 
-/// As after the rotation of a secret, whose old digest tells the reader nothing.
+/// Whether only digests have changed, as after the rotation of a secret. An old digest tells the
+/// reader nothing.
 fn only_digests_differ([earlier, context]: [&Context; 2]) -> bool {
     let old = rows_by_name(earlier);
     let new = rows_by_name(context);

@@ -2,7 +2,7 @@
 
 use super::{Parameters, ValueLine};
 
-/// In a longer line, the old words could fill the page.
+/// The longest line whose changes are marked. In a longer one, the old words could fill the page.
 const MAX_MARKED_LINE_BYTES: usize = 1_000;
 
 impl Parameters {

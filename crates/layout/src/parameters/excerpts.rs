@@ -17,8 +17,9 @@ const CHANGE_LEAD_BYTES: usize = 40;
 /// With more highlighted lines than this, the lines are grouped by pattern.
 const MAX_UNGROUPED_HIGHLIGHTS: usize = 5;
 
-/// For each pattern. Every quotation repeats its path, so thousands would make a page of many
-/// megabytes. The other lines are still marked in the parameters.
+/// The maximum number of lines that are quoted for each pattern. Every quotation repeats its path,
+/// so thousands would make a page of many megabytes. The other lines are still marked in the
+/// parameters.
 const MAX_QUOTED_HIGHLIGHTS: usize = 500;
 
 /// The bytes that an excerpt keeps before and after each highlight.
@@ -36,7 +37,7 @@ pub struct Excerpt {
     /// The line's [anchor](ValueLine::anchor).
     pub anchor: usize,
     pub change: Change,
-    /// Escaped, with an ellipsis at each cut.
+    /// The quoted text, escaped, with an ellipsis at each cut.
     pub text: String,
     /// The bytes of `text` to mark, in order.
     pub marks: Vec<Range<usize>>,
@@ -60,7 +61,7 @@ pub struct HighlightGroup {
 }
 
 impl FieldDiff {
-    /// `None` if the parameters are short, or the diff has no changes.
+    /// The summary of a long diff. `None` if the parameters are short, or the diff has no changes.
     pub fn change_summary(&self) -> Option<ChangeSummary> {
         let removed = self.block.count(Change::Removed);
         let added = self.block.count(Change::Added);

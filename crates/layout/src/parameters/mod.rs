@@ -41,7 +41,7 @@ pub struct Parameters {
 /// One value of a context.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Its path, such as `spec.ports`.
+    /// The value's path, such as `spec.ports`.
     pub name: String,
     /// The value. Its text is empty if there is a block.
     pub line: ValueLine,
@@ -52,7 +52,7 @@ pub struct Row {
 /// Two fields of a context as one diff.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldDiff {
-    /// Both paths: `before → after`.
+    /// The paths of both fields: `before → after`.
     pub name: String,
     /// Says that the old value is only the requester's claim, or which field is missing.
     pub note: String,
@@ -76,7 +76,7 @@ impl Row {
 }
 
 impl FieldDiff {
-    /// `None` if the action has no `diff`, or both values are missing.
+    /// Compares the two fields. `None` if the action has no `diff`, or both values are missing.
     fn new(
         old: Option<&Node>,
         new: Option<&Node>,

@@ -54,11 +54,11 @@ const MAX_RETURN_PATH_BYTES: usize = 1_300;
 
 /// How people sign in.
 pub enum LoginMethod {
-    /// At an OpenID provider.
+    /// People sign in at an OpenID provider.
     OidcProvider(Box<OidcProvider>),
-    /// With a passkey that an invitation has registered.
+    /// People sign in with a passkey that an invitation has registered.
     Passkeys(Box<Passkeys>),
-    /// With a link that `dev` prints.
+    /// People sign in with a link that `dev` prints.
     OneTimeLink(OneTimeLink),
 }
 

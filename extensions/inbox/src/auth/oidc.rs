@@ -55,9 +55,9 @@ const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// An OpenID provider at which the page is a client.
 pub struct OidcProvider {
-    /// Its name in `[auth.jwt]`.
+    /// The provider's name in `[auth.jwt]`.
     name: String,
-    /// Its `iss`.
+    /// The `iss` claim of the provider's tokens.
     issuer: String,
     client_id: String,
     secret_file: Option<PathBuf>,
@@ -297,8 +297,8 @@ impl OidcProvider {
         Ok(code)
     }
 
-    /// Without a client secret, anyone can redeem a code at the provider, and the signature
-    /// protects nothing.
+    /// An HMAC key from the client's secret. Without a secret, anyone can redeem a code at the
+    /// provider, and the signature protects nothing.
     async fn signing_key(&self) -> Result<hmac::Key, LoginError> {
         let secret = self.secret().await?.unwrap_or_default();
         Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))

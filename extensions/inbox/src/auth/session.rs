@@ -179,7 +179,7 @@ impl CurrentUser {
         self.logged_in_for(|page| is_page_of(page, &self.namespace, ids))
     }
 
-    /// Like `deciding_on`, for resuming stops.
+    /// The caller for resuming stops. Its fresh login counts only if it was made for the stop page.
     pub(crate) fn resuming_stops(&self) -> Caller {
         self.logged_in_for(|page| page == link("/stop", &self.namespace, &[]))
     }
@@ -259,7 +259,8 @@ impl CurrentUser {
     }
 }
 
-/// Empty if the database is down, because the page itself reports that error.
+/// The active stops that the person may see. Empty if the database is down, because the page itself
+/// reports that error.
 async fn visible_stops(
     inbox: &Inbox,
     caller: &Caller,
@@ -370,7 +371,7 @@ pub(crate) fn login_path(back: &str) -> String {
     format!("/login?{query}")
 }
 
-/// Like `login_path`, for a decision that needs a fresh login.
+/// The path that signs a person in again, for a decision that needs a fresh login.
 pub(crate) fn login_again_path(back: &str) -> String {
     format!("{}&again=1", login_path(back))
 }

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::Deserialize;
 
-/// Only the fields that a login uses, because some providers omit the access token or deviate from
-/// RFC 6749 in other fields: see the test.
+/// A provider's token response. It has only the fields that a login uses, because some providers
+/// omit the access token or deviate from RFC 6749 in other fields: see the test.
 #[derive(Deserialize)]
 pub(crate) struct OidcTokens {
     pub(crate) id_token: String,

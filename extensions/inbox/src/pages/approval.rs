@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// For so long after a decision, the page offers the next request.
+/// How long after a decision the page offers the next request.
 const RECENT_DECISION_SECONDS: i64 = 120;
 
 #[derive(Template)]

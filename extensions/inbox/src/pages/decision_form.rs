@@ -19,7 +19,8 @@ use crate::{
 #[serde(default)]
 pub(crate) struct DecisionForm {
     pub(super) namespace: NamespaceField,
-    /// `None` if it is missing or unknown. There is no default decision.
+    /// The button that was pressed. `None` if it is missing or unknown, because there is no default
+    /// decision.
     #[serde(rename = "decision", deserialize_with = "Button::deserialize")]
     pub(super) button: Option<Button>,
     /// The selected requests: see [`SelectedApproval::parse`].
@@ -103,12 +104,12 @@ pub(super) struct Decisions {
     button: Button,
     pub(super) reason: String,
     pub(super) ids: Vec<Uuid>,
-    /// One for each id.
+    /// One verdict for each id.
     pub(super) verdicts: Vec<Result<NewVerdict, Error>>,
 }
 
 impl Decisions {
-    /// `None` if the form has no button, no approvals, too many, or a malformed one.
+    /// Validates a form. `None` if it has no button, no approvals, too many, or a malformed one.
     pub(super) fn parse(form: &DecisionForm) -> Option<Self> {
         let button = form.button?;
         let (decision, text) = match button {

@@ -27,7 +27,7 @@ use crate::{Inbox, auth::session::CurrentUser, form::Query, view::layout::Proble
 /// Rows that are read at once.
 const PAGE_SIZE: usize = 500;
 
-/// Without it, Excel opens a downloaded file in the computer's legacy encoding.
+/// Marks the file as UTF-8. Otherwise Excel opens it in the computer's legacy encoding.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 struct Export {

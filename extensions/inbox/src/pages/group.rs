@@ -36,7 +36,7 @@ use crate::{
 const MAX_LINE_CHARS: usize = 160;
 const MAX_COMMON_CHARS: usize = 1_000;
 
-/// The same for the reasons of one request.
+/// The maximum number of characters of one request's reasons. A request with more is flagged too.
 const MAX_REASON_CHARS: usize = 300;
 
 const INCOMPLETE_FLAG: &str = "Open to read";
@@ -54,7 +54,7 @@ struct RequestLine {
     fields: Vec<(String, String)>,
     /// Whether some parameters are too long for `fields`, or too many.
     is_long: bool,
-    /// Its reasons, apart from one that all requests share.
+    /// The request's reasons, apart from one that all requests share.
     reasons: Option<String>,
 }
 

@@ -34,12 +34,12 @@ pub(crate) struct ListQuery {
     pub(super) until: Trimmed,
     /// The list starts below this id.
     before: Trimmed,
-    /// Only for the history and the export.
+    /// The state to list. Only the history and the export use it.
     pub(super) state: Trimmed,
-    /// Only for the pending list.
+    /// The requester's principal. Only the pending list uses it.
     requester: Trimmed,
     on_behalf_of: Trimmed,
-    /// Only for a group's page.
+    /// The requests to preselect on a group's page: `all` or `anyway`.
     select: Trimmed,
 }
 
@@ -72,8 +72,8 @@ impl ListQuery {
         Ok((search, before))
     }
 
-    /// Like [`Self::search`], for the state that the query names. Without one, it selects budget
-    /// uses and the approvals in `default_states`.
+    /// The [search](Self::search) for the state that the query names. Without one, it selects
+    /// budget uses and the approvals in `default_states`.
     pub(super) fn search_by_state(
         &self,
         default_states: &[State],
@@ -112,7 +112,7 @@ impl ListQuery {
         self.select.as_str() == "all"
     }
 
-    /// The same for "Select anyway".
+    /// Whether the person followed "Select anyway" without JavaScript.
     pub(super) fn selects_anyway(&self) -> bool {
         self.select.as_str() == "anyway"
     }

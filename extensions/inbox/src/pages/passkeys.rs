@@ -269,7 +269,8 @@ pub(super) async fn confirm(
     check_answer(inbox, caller, &purpose, passkey).await.map(|(caller, _)| caller)
 }
 
-/// Like [`confirm`], for decisions. Also returns the signature of each statement, or none at all.
+/// [Confirms](confirm) a form with decisions. Also returns the signature of each statement, or none
+/// at all.
 pub(super) async fn sign(
     inbox: &Inbox,
     user: &CurrentUser,
@@ -313,7 +314,7 @@ fn confirmation<'a>(user: &CurrentUser, path: &'a str, raw: &'a RawFields) -> Pu
     Purpose::Confirm { session: user.session_hash, path, fields }
 }
 
-/// It has no login time, because signing in confirms no decision.
+/// The identity of a new session. It has no login time, because signing in confirms no decision.
 fn identity(principal: Principal) -> Identity {
     Identity::new(principal, Some(Timestamp::now() + LIFETIME))
 }

@@ -104,7 +104,7 @@ struct StopPage {
 
 struct Subtree {
     id: String,
-    /// For a [`text::sentence`].
+    /// The root workspace's label, for a [`text::sentence`].
     label: String,
 }
 
@@ -248,7 +248,7 @@ async fn stoppable_subtrees(inbox: &Inbox, user: &CurrentUser) -> Vec<Subtree> {
         .collect()
 }
 
-/// Empty if there are none.
+/// A sentence that names the subtrees which the person can stop. Empty if there are none.
 fn describe_subtrees(subtrees: &[Subtree]) -> String {
     if subtrees.is_empty() {
         return String::new();

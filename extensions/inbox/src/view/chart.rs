@@ -25,7 +25,7 @@ const TIME_TICKS: [(i64, &str); 9] = [
 /// The maximum number of dates below a chart. More would overlap on a phone.
 const MAX_DATE_LABELS: usize = 5;
 
-/// With more days, the marks of single days would merge.
+/// The longest period with large marks. With more days, the marks would merge.
 const MAX_DAYS_WITH_LARGE_MARKS: usize = 45;
 
 #[derive(Debug, Default)]

@@ -18,7 +18,7 @@ use super::text;
 /// The header of a page.
 #[derive(Default)]
 pub(crate) struct Layout {
-    /// For the window's title.
+    /// The window's title.
     pub(crate) title: String,
     /// The person. Empty if nobody is signed in.
     pub(crate) who: String,
@@ -194,7 +194,6 @@ pub(crate) fn redirect(path: &str) -> Response {
     Redirect::to(path).into_response()
 }
 
-/// Like `redirect`, but also sets cookies.
 pub(crate) fn redirect_with_cookies(path: &str, cookies: &[String]) -> Response {
     let mut response = redirect(path);
     add_cookies(&mut response, cookies);

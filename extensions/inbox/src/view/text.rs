@@ -14,7 +14,7 @@ pub(crate) type Html = HtmlSafeOutput<String>;
 const ISOLATE_START: char = '\u{2068}';
 const ISOLATE_END: char = '\u{2069}';
 
-/// These surround a command until its title is HTML. Escaped text has no control characters.
+/// Markers around a command, until its title is HTML. Escaped text has no control characters.
 const CODE_START: char = '\u{3}';
 const CODE_END: char = '\u{4}';
 

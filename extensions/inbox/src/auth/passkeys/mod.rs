@@ -66,7 +66,7 @@ pub async fn public_keys(logins: &Logins) -> Result<PasskeyList, StoreError> {
     Ok(PasskeyList::new(keys.collect()))
 }
 
-/// `None` for an algorithm that receipts do not support.
+/// A passkey's public key for receipts. `None` if they don't support its algorithm.
 fn public_key(key: &Passkey) -> Option<Base64> {
     match &key.get_public_key().key {
         COSEKeyType::EC_EC2(point) if point.curve == ECDSACurve::SECP256R1 => {

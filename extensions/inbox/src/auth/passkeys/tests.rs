@@ -15,7 +15,7 @@ fn stored_passkey() -> Passkey {
     serde_json::from_value(fixture("stored")).expect("the stored form is readable")
 }
 
-/// It also fails if the library's state no longer takes a challenge of ours.
+/// This test also fails if the library's state no longer takes a challenge of ours.
 #[test]
 fn stored_passkey_verifies_its_signature() {
     let url = PublicUrl::try_from("https://approvals.example.com".to_owned()).unwrap();

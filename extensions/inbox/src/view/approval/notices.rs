@@ -28,7 +28,7 @@ pub(crate) struct Earlier {
 }
 
 struct Line {
-    /// Set for the first line of each scope.
+    /// The scope's heading. Only the first line of each scope has it.
     heading: Option<&'static str>,
     sentence: Html,
     is_warning: bool,
@@ -47,7 +47,8 @@ impl Earlier {
         Self::new(notices.map(|notice| Line::new(notice, card, titles)).collect())
     }
 
-    /// Has only the notices about other operations, because the rows show the rest.
+    /// A group's box. It has only the notices about other operations, because the rows show the
+    /// rest.
     pub(crate) fn of_group(rows: &[Row], titles: &RejectedTitles) -> Self {
         let mut lines = Vec::new();
         for one in shared(rows.iter().map(|row| &row.card.summary)) {

@@ -21,7 +21,7 @@ pub(crate) struct BudgetUseRow {
     pub(crate) line: StatusLine,
     /// JSON with its invisible characters escaped.
     pub(crate) context: String,
-    /// `None` without `[evidence]`.
+    /// The link to the use's receipt. `None` without `[evidence]`.
     pub(crate) receipt_link: Option<String>,
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Group {
     pub(crate) link: String,
     /// The age of the request that expires first.
     pub(crate) age: String,
-    /// Its time left, if that is short.
+    /// That request's remaining time, if it is short.
     pub(crate) expiry_warning: Option<String>,
     pub(crate) has_different_reasons: bool,
     /// The flagged ones come first.
@@ -36,7 +36,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// `None` if there are no rows.
+    /// Flags and sorts the rows. `None` if there are none.
     pub(crate) fn new(rows: Vec<Row>) -> Option<Self> {
         let first = rows.first()?;
         let heading =

@@ -16,7 +16,8 @@ use crate::view::{
 
 const READER_NAME: &str = "You";
 
-/// Empty for a new request that the reader can approve alone.
+/// Who has approved a request, and who still must. Empty for a new request that the reader can
+/// approve alone.
 #[derive(Default)]
 pub(crate) struct Approvers {
     pub(crate) verdicts: Vec<VerdictRow>,

@@ -50,7 +50,8 @@ pub(crate) struct OperationDetails {
     /// The action's name, and the heading that replaces a title which would only repeat the shell
     /// command or the request line.
     pub(crate) introduction: Option<(String, String)>,
-    /// If the parameters mark their differences from the last approved command: its old words.
+    /// The old words of the last approved command, if the parameters mark their differences from
+    /// it.
     pub(crate) replaced_words: Option<Vec<String>>,
     pub(crate) highlight_groups: Vec<HighlightGroup>,
     pub(crate) comparison: Option<Comparison>,
@@ -149,9 +150,9 @@ pub(crate) struct FullRequest {
 }
 
 impl FullRequest {
-    /// This is slow for a large context, so call it only with a permit of
-    /// [`Admission::layouts`](crate::admission::Admission::layouts). `rejected` has the requests that
-    /// the page's notices quote.
+    /// Lays out the request for its page. `rejected` has the requests that the page's notices
+    /// quote. This is slow for a large context, so call it only with a permit of
+    /// [`Admission::layouts`](crate::admission::Admission::layouts).
     pub(crate) fn lay_out(self, rejected: &[ApprovalView]) -> (Card, OperationDetails) {
         let operation = &self.approval.request.operation;
         let rule = self.policy.display_rule(operation);

@@ -12,7 +12,7 @@ const LINE_ROWS: [&str; 3] = ["request.method", "request.path", "request.query"]
 const HEADERS: &str = "Headers";
 const BODY: &str = "Body";
 
-/// Both strings are escaped.
+/// A proxied request's line and backend, both escaped.
 pub(crate) struct HttpRequest {
     /// `DELETE /jobs/web?purge=true`, never shortened.
     pub(crate) line: String,
@@ -47,7 +47,7 @@ impl HttpRequest {
     }
 }
 
-/// Each row is in exactly one section, and no section is empty.
+/// Divides the rows into sections. Each row is in exactly one, and no section is empty.
 pub(super) fn sections(rows: &[Row], is_http: bool) -> Vec<RowSection> {
     let mut sections = Vec::new();
     for heading in [None, Some(HEADERS), Some(BODY)] {

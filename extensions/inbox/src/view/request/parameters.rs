@@ -11,8 +11,8 @@ use crate::view::text::{Html, value};
 /// A browser lays out a block in chunks of this many lines, as they come near the screen.
 const CHUNK_LINES: usize = 500;
 
-/// These mark the emphasised part of a line until it is converted to HTML. A line has no control
-/// characters.
+/// Markers around the emphasised part of a line, until it is converted to HTML. A line has no
+/// control characters.
 const EMPHASIS_START: char = '\u{1}';
 const EMPHASIS_END: char = '\u{2}';
 
