@@ -13,7 +13,8 @@ use approval_core::{
         quorum::Missing,
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
-        workspace::{Tags, WorkspaceEventKind},
+        stop_visibility::AncestorMove,
+        workspace::{Tags, WorkspaceEvent, WorkspaceEventKind},
     },
     error::Error,
 };
@@ -278,13 +279,7 @@ pub fn event(
             (event.actor.to_string(), event.reason.to_string(), Subject::Stop(stop))
         }
         Entry::Workspace(event) => {
-            let workspace = proto::Workspace {
-                namespace: namespace.to_string(),
-                id: workspace_id.clone(),
-                parent_id: name(event.parent_id.as_ref()),
-                tags: Some(tags(&event.tags)),
-                display_name: String::new(),
-            };
+            let workspace = workspace_of_event(namespace, event);
             (event.actor.to_string(), String::new(), Subject::Workspace(workspace))
         }
     };
@@ -300,6 +295,38 @@ pub fn event(
         note,
         subject: Some(subject),
     })
+}
+
+/// A move, as the subscribers of the workspace's descendants get it.
+pub fn ancestor_move(namespace: &Namespace, revision: i64, moved: &AncestorMove) -> proto::Event {
+    let ancestor = match &moved.details {
+        Some(event) => workspace_of_event(namespace, event),
+        None => proto::Workspace {
+            namespace: namespace.to_string(),
+            id: moved.workspace_id.to_string(),
+            ..Default::default()
+        },
+    };
+    proto::Event {
+        revision,
+        r#type: proto::EventType::WorkspaceMoved.into(),
+        actor: name(moved.details.as_ref().map(|event| &event.actor)),
+        time: Some(timestamp(moved.time)),
+        namespace: namespace.to_string(),
+        workspace_id: moved.workspace_id.to_string(),
+        subject: Some(Subject::Ancestor(ancestor)),
+        ..Default::default()
+    }
+}
+
+fn workspace_of_event(namespace: &Namespace, event: &WorkspaceEvent) -> proto::Workspace {
+    proto::Workspace {
+        namespace: namespace.to_string(),
+        id: event.workspace_id.to_string(),
+        parent_id: name(event.parent_id.as_ref()),
+        tags: Some(tags(&event.tags)),
+        display_name: String::new(),
+    }
 }
 
 pub fn stop(stop: &Stop) -> proto::Stop {

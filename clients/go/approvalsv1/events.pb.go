@@ -119,14 +119,16 @@ const (
 	// A budget allowed an operation.
 	EventType_EVENT_TYPE_BUDGET_USED EventType = 15
 	// Operations were stopped. Once a workspace or its ancestor has moved, its
-	// subscribers may get STOPPED without RESUMED, or the reverse. So only
-	// ListStops tells them which stops are active.
+	// subscribers may get STOPPED without RESUMED, or the reverse. To know the
+	// active stops, call ListStops again after each STOPPED, RESUMED,
+	// WORKSPACE_MOVED or WORKSPACE_CREATED, and when your roles change.
 	EventType_EVENT_TYPE_STOPPED EventType = 16
 	// Operations were resumed.
 	EventType_EVENT_TYPE_RESUMED EventType = 17
-	// A workspace was moved. Subscribers on both sides get this. Its history moves
-	// with it, so a subscriber of a subtree should keep its cursor, and list the
-	// pending requests again.
+	// A workspace was moved. Subscribers on both sides get this, and subscribers
+	// of its descendants get it with Event.ancestor. Its history moves with it, so
+	// a subscriber of a subtree should keep its cursor, and list the pending
+	// requests and the stops again.
 	EventType_EVENT_TYPE_WORKSPACE_MOVED EventType = 18
 	// A workspace was deleted. Each deleted descendant has its own event.
 	EventType_EVENT_TYPE_WORKSPACE_DELETED EventType = 19
@@ -235,15 +237,16 @@ type WatchApprovalsRequest struct {
 	AfterCursor string `protobuf:"bytes,2,opt,name=after_cursor,json=afterCursor,proto3" json:"after_cursor,omitempty"`
 	// Where to start without a cursor. Must be unset with one.
 	Start WatchStart `protobuf:"varint,3,opt,name=start,proto3,enum=approvals.v1.WatchStart" json:"start,omitempty"`
-	// Only events addressed to these workspaces. Empty: all the caller may see.
-	// "*" is refused.
+	// Only events addressed to these workspaces, and stops and moves of their
+	// ancestors. Empty: all the caller may see. "*" is refused.
 	//
 	// To mirror pending requests, also set include_descendants. Only ESCALATED is
 	// addressed to an ancestor, so you would miss the event that closes a request.
 	WorkspaceIds []string `protobuf:"bytes,4,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`
 	// Also those addressed to their descendants.
 	IncludeDescendants bool `protobuf:"varint,5,opt,name=include_descendants,json=includeDescendants,proto3" json:"include_descendants,omitempty"`
-	// Only these types. Empty: all.
+	// Only these types. Empty: all. To follow stops, include all four types that
+	// EVENT_TYPE_STOPPED names.
 	EventTypes    []EventType `protobuf:"varint,6,rep,packed,name=event_types,json=eventTypes,proto3,enum=approvals.v1.EventType" json:"event_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -498,10 +501,10 @@ type Event struct {
 	// Position in the namespace's log: 1, 2, 3 and so on, in commit order. 0 for
 	// PASSKEY_REGISTERED, which is in no log.
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// What happened. It determines which subject is set.
+	// What happened. See the subjects for the types that each can have.
 	Type EventType `protobuf:"varint,2,opt,name=type,proto3,enum=approvals.v1.EventType" json:"type,omitempty"`
 	// The principal that caused it; empty when the authority did (expiry, timed
-	// escalation).
+	// escalation), and for an ancestor that the subscriber may not read.
 	Actor string `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`
 	// When it was committed, by the database's clock.
 	Time *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
@@ -523,6 +526,7 @@ type Event struct {
 	//	*Event_Stop
 	//	*Event_Workspace
 	//	*Event_Passkey
+	//	*Event_Ancestor
 	Subject isEvent_Subject `protobuf_oneof:"subject"`
 	// For a stop, a resumption, or an approver's change to an approval: the actor's
 	// name, like Verdict.approver_alias.
@@ -662,6 +666,15 @@ func (x *Event) GetPasskey() *Passkey {
 	return nil
 }
 
+func (x *Event) GetAncestor() *Workspace {
+	if x != nil {
+		if x, ok := x.Subject.(*Event_Ancestor); ok {
+			return x.Ancestor
+		}
+	}
+	return nil
+}
+
 func (x *Event) GetActorAlias() string {
 	if x != nil {
 		return x.ActorAlias
@@ -701,6 +714,17 @@ type Event_Passkey struct {
 	Passkey *Passkey `protobuf:"bytes,12,opt,name=passkey,proto3,oneof"`
 }
 
+type Event_Ancestor struct {
+	// For WORKSPACE_MOVED, in place of workspace: this ancestor has moved, and
+	// has taken the subscriber's workspaces along. It is not one of them, so
+	// don't add it to a mirror of the tree. If the subscriber may not read it,
+	// only namespace and id are set.
+	//
+	// If workspace_ids has a workspace outside the subscriber's roles, the
+	// subscriber also gets this for each move that may have taken it there.
+	Ancestor *Workspace `protobuf:"bytes,14,opt,name=ancestor,proto3,oneof"`
+}
+
 func (*Event_Approval) isEvent_Subject() {}
 
 func (*Event_BudgetUse) isEvent_Subject() {}
@@ -710,6 +734,8 @@ func (*Event_Stop) isEvent_Subject() {}
 func (*Event_Workspace) isEvent_Subject() {}
 
 func (*Event_Passkey) isEvent_Subject() {}
+
+func (*Event_Ancestor) isEvent_Subject() {}
 
 // A passkey with which a person signs in to the inbox.
 type Passkey struct {
@@ -778,7 +804,7 @@ const file_approvals_v1_events_proto_rawDesc = "" +
 	"\amessage\"Q\n" +
 	"\bBookmark\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12)\n" +
-	"\x10pending_complete\x18\x02 \x01(\bR\x0fpendingComplete\"\x9d\x04\n" +
+	"\x10pending_complete\x18\x02 \x01(\bR\x0fpendingComplete\"\xd4\x04\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12+\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x17.approvals.v1.EventTypeR\x04type\x12\x14\n" +
@@ -793,7 +819,8 @@ const file_approvals_v1_events_proto_rawDesc = "" +
 	"\x04stop\x18\n" +
 	" \x01(\v2\x12.approvals.v1.StopH\x00R\x04stop\x127\n" +
 	"\tworkspace\x18\v \x01(\v2\x17.approvals.v1.WorkspaceH\x00R\tworkspace\x121\n" +
-	"\apasskey\x18\f \x01(\v2\x15.approvals.v1.PasskeyH\x00R\apasskey\x12\x1f\n" +
+	"\apasskey\x18\f \x01(\v2\x15.approvals.v1.PasskeyH\x00R\apasskey\x125\n" +
+	"\bancestor\x18\x0e \x01(\v2\x17.approvals.v1.WorkspaceH\x00R\bancestor\x12\x1f\n" +
 	"\vactor_alias\x18\r \x01(\tR\n" +
 	"actorAliasB\t\n" +
 	"\asubject\"\x19\n" +
@@ -873,11 +900,12 @@ var file_approvals_v1_events_proto_depIdxs = []int32{
 	10, // 9: approvals.v1.Event.stop:type_name -> approvals.v1.Stop
 	11, // 10: approvals.v1.Event.workspace:type_name -> approvals.v1.Workspace
 	6,  // 11: approvals.v1.Event.passkey:type_name -> approvals.v1.Passkey
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	11, // 12: approvals.v1.Event.ancestor:type_name -> approvals.v1.Workspace
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_events_proto_init() }
@@ -900,6 +928,7 @@ func file_approvals_v1_events_proto_init() {
 		(*Event_Stop)(nil),
 		(*Event_Workspace)(nil),
 		(*Event_Passkey)(nil),
+		(*Event_Ancestor)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

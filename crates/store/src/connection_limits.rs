@@ -9,7 +9,7 @@ use approval_api::names::{Namespace, Principal};
 use approval_runtime::shares::Shares;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::{StoreError, lock_wait::LockWaits, placement_queue::PlacementQueue};
+use crate::{StoreError, lock_wait::LockWaits, placement_queue::PlacementQueues};
 
 /// Connections for lookups before a decision. The feed's tails and the background jobs share the
 /// same number.
@@ -48,13 +48,11 @@ pub(crate) struct ConnectionLimits {
 
     /// Keeps locked logs from filling the pool.
     pub(crate) lock_waits: Arc<LockWaits>,
-    /// Lets concurrent calls share their reads of the tree.
-    pub(crate) placement_reads: Arc<PlacementQueue>,
+    /// Lets concurrent calls and streams share their reads of the tree.
+    pub(crate) placement_reads: Arc<PlacementQueues>,
     /// Keeps a namespace's stops and resumptions from each holding a connection while they wait
     /// for the log's lock.
     stop_writes: Arc<Shares<Namespace>>,
-    /// Keeps a namespace's streams from all reading their ancestors at once.
-    ancestor_reads: Arc<Shares<Namespace>>,
     /// Keeps a burst of new callers from filling the pool while their aliases are stored.
     alias_writes: Arc<Semaphore>,
 }
@@ -74,7 +72,6 @@ impl ConnectionLimits {
             lock_waits: Arc::new(LockWaits::new(pool_size)),
             placement_reads: Arc::default(),
             stop_writes: Arc::new(Shares::new(1)),
-            ancestor_reads: Arc::new(Shares::new(1)),
             alias_writes: Arc::new(Semaphore::new(1)),
         }
     }
@@ -101,9 +98,10 @@ impl ConnectionLimits {
         Self { caller_reads: Some(self.stats_reads.clone()), ..self.clone() }
     }
 
-    /// Limits for a lookup that serves many callers, and so must not wait behind one of them.
-    pub(crate) fn for_shared_lookup(&self) -> Self {
-        Self { caller_lookups: None, ..self.clone() }
+    /// Limits for reads that serve many callers, and so must not wait behind one of them. Those
+    /// that are not lookups count as one principal's.
+    pub(crate) fn for_shared_reads(&self) -> Self {
+        Self { caller_lookups: None, ..self.for_extension() }
     }
 
     /// Waits for the permits of a list or a stream.
@@ -128,13 +126,6 @@ impl ConnectionLimits {
         namespace: &Namespace,
     ) -> Result<OwnedSemaphorePermit, StoreError> {
         acquire(&self.stop_writes.of(namespace)).await
-    }
-
-    pub(crate) async fn ancestor_read(
-        &self,
-        namespace: &Namespace,
-    ) -> Result<OwnedSemaphorePermit, StoreError> {
-        acquire(&self.ancestor_reads.of(namespace)).await
     }
 
     pub(crate) async fn alias_write(&self) -> Result<OwnedSemaphorePermit, StoreError> {

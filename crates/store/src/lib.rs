@@ -216,14 +216,6 @@ impl Store {
         self.limits.stop_write(namespace).await
     }
 
-    /// Waits until no other stream of the namespace is reading its ancestors.
-    pub async fn ancestors_permit(
-        &self,
-        namespace: &Namespace,
-    ) -> Result<OwnedSemaphorePermit, StoreError> {
-        self.limits.ancestor_read(namespace).await
-    }
-
     /// A connection for a lookup by key.
     async fn lookup_connection(&self) -> Result<Lease, StoreError> {
         self.checkout(self.limits.lookup().await?).await

@@ -1,7 +1,7 @@
 //! Calls that need a workspace's place in the tree share their reads, as lookups do.
 //!
 //! Nothing is cached. A call joins only a read that begins after the call has arrived, so it sees
-//! every move that was committed before. The limits on calls bound the queue.
+//! every move that was committed before. The limits on calls and on streams bound the queues.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -24,9 +24,31 @@ struct WaitingCall {
     reply: oneshot::Sender<Result<Placement, StoreError>>,
 }
 
+/// Streams have their own queue, because one event can make thousands of them read at once.
+#[derive(Default)]
+pub(crate) struct PlacementQueues {
+    calls: PlacementQueue,
+    streams: PlacementQueue,
+}
+
+#[derive(Clone, Copy)]
+enum Readers {
+    Calls,
+    Streams,
+}
+
+impl PlacementQueues {
+    fn of(&self, readers: Readers) -> &PlacementQueue {
+        match readers {
+            Readers::Calls => &self.calls,
+            Readers::Streams => &self.streams,
+        }
+    }
+}
+
 /// The calls that wait for the next read. `None` while no task starts reads.
 #[derive(Default)]
-pub(crate) struct PlacementQueue(Mutex<Option<VecDeque<WaitingCall>>>);
+struct PlacementQueue(Mutex<Option<VecDeque<WaitingCall>>>);
 
 impl PlacementQueue {
     /// If this returns `true`, the caller must spawn the task that starts reads.
@@ -55,16 +77,7 @@ impl Store {
         namespace: &Namespace,
         workspace: &WorkspaceId,
     ) -> Result<Placement, StoreError> {
-        let (reply, result) = oneshot::channel();
-        let call =
-            WaitingCall { namespace: namespace.clone(), workspace: workspace.clone(), reply };
-        if self.limits.placement_reads.push(call) {
-            // The task reads for all callers, so it must not wait for this caller's share.
-            tokio::spawn(self.with_limits(self.limits.for_shared_lookup()).start_reads());
-        }
-        result.await.unwrap_or_else(|_| {
-            Err(StoreError::Internal("a read of the tree ended without a reply".to_owned()))
-        })
+        self.queue_read(Readers::Calls, namespace, workspace).await
     }
 
     /// Returns a workspace with its ancestors, itself first. Roles are looked up along this path.
@@ -76,18 +89,55 @@ impl Store {
         Ok(workspaces::into_path(self.placement(namespace, workspace).await?, workspace))
     }
 
-    async fn start_reads(self) {
-        while let Some(calls) = self.limits.placement_reads.take() {
+    /// Like [`Self::path`], but it never delays a call. No failover can undo the result, so a
+    /// stream may keep it until an event changes it.
+    pub async fn path_for_stream(
+        &self,
+        namespace: &Namespace,
+        workspace: &WorkspaceId,
+    ) -> Result<Vec<WorkspaceId>, StoreError> {
+        let placement = self.queue_read(Readers::Streams, namespace, workspace).await?;
+        Ok(workspaces::into_path(placement, workspace))
+    }
+
+    async fn queue_read(
+        &self,
+        readers: Readers,
+        namespace: &Namespace,
+        workspace: &WorkspaceId,
+    ) -> Result<Placement, StoreError> {
+        let (reply, result) = oneshot::channel();
+        let call =
+            WaitingCall { namespace: namespace.clone(), workspace: workspace.clone(), reply };
+        if self.limits.placement_reads.of(readers).push(call) {
+            // The task reads for all callers, so it must not wait for this caller's share.
+            tokio::spawn(self.with_limits(self.limits.for_shared_reads()).start_reads(readers));
+        }
+        result.await.unwrap_or_else(|_| {
+            Err(StoreError::Internal("a read of the tree ended without a reply".to_owned()))
+        })
+    }
+
+    async fn start_reads(self, readers: Readers) {
+        while let Some(calls) = self.limits.placement_reads.of(readers).take() {
             // In a separate task, so that a slow read continues, and a panic fails only its calls.
-            let read = tokio::spawn(self.clone().read_for(calls));
+            let read = tokio::spawn(self.clone().read_for(readers, calls));
             drop(timeout(SLOW_READ_THRESHOLD, read).await);
         }
     }
 
-    async fn read_for(self, calls: Vec<WaitingCall>) {
+    async fn read_for(self, readers: Readers, calls: Vec<WaitingCall>) {
         let keys = column(&calls, |call| (&call.namespace, &call.workspace));
-        let read =
-            async { workspaces::each_placement(&self.lookup_connection().await?, &keys).await };
+        let read = async {
+            match readers {
+                Readers::Calls => {
+                    workspaces::each_placement(&self.lookup_connection().await?, &keys).await
+                }
+                Readers::Streams => {
+                    workspaces::confirmed_placements(self.reading_connection().await?, &keys).await
+                }
+            }
+        };
         let results = read.await.unwrap_or_else(|failure| vec![Err(failure); calls.len()]);
         for (call, result) in calls.into_iter().zip(results) {
             // The caller may have disconnected.

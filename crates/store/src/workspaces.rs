@@ -338,12 +338,20 @@ pub(crate) async fn confirmed_paths(
     lease: Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
 ) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
+    into_paths(confirmed_placements(lease, workspaces).await?, workspaces)
+}
+
+/// Like [`each_placement`], and [confirms](Lease::confirm) all reads in the same round trip.
+pub(crate) async fn confirmed_placements(
+    lease: Lease,
+    workspaces: &[(&Namespace, &WorkspaceId)],
+) -> Result<Vec<Result<Placement, StoreError>>, StoreError> {
     if workspaces.is_empty() {
         return lease.confirm().await.map(|()| Vec::new());
     }
     let (namespaces, ids) = key_columns(workspaces);
     let rows = lease.confirmed_rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
-    into_paths(decode_placements(&rows, workspaces.len())?, workspaces)
+    decode_placements(&rows, workspaces.len())
 }
 
 fn into_paths(

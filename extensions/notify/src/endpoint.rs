@@ -8,7 +8,9 @@ use approval_api::{
     selector::Selector,
 };
 use approval_core::approval::{
-    Entry, EntryKind, Event, EventKind, deadlines::is_reminder, stop_visibility::StopFilter,
+    Entry, EntryKind, Event, EventKind,
+    deadlines::is_reminder,
+    stop_visibility::{AncestorMove, StopFilter},
 };
 use approval_service::{
     extension::{
@@ -141,7 +143,7 @@ impl Endpoint {
         level.and_then(|level| origin.get(1..level)).is_some_and(|passed| self.covers(passed))
     }
 
-    /// Whether a webhook gets an entry of the log.
+    /// Whether a webhook gets an entry of the log, other than as an [`AncestorMove`].
     pub(super) fn subscribes_to_entry(&self, logged: &LoggedEvent, stops: &StopFilter) -> bool {
         let is_addressed = match &logged.entry {
             Entry::Approval(event) => return self.subscribes_to(event, logged),
@@ -151,6 +153,32 @@ impl Endpoint {
             }
         };
         is_addressed && self.events.selects(&logged.entry.kind())
+    }
+
+    /// What a webhook gets if an entry is the move of an ancestor of its workspaces.
+    pub(super) fn ancestor_move(
+        &self,
+        logged: &LoggedEvent,
+        stops: &StopFilter,
+    ) -> Option<AncestorMove> {
+        let moved = logged.entry.as_move()?;
+        if !self.may_be_ancestor_move(logged) || !stops.matches_move(moved) {
+            return None;
+        }
+        Some(AncestorMove::new(moved, &logged.path, |path| self.covers(path)))
+    }
+
+    /// Whether an entry is a move that the endpoint gets only if the workspace is an ancestor.
+    fn may_be_ancestor_move(&self, logged: &LoggedEvent) -> bool {
+        matches!(self.receiver, Receiver::Webhook(_))
+            && logged.entry.as_move().is_some()
+            && self.events.selects(&logged.entry.kind())
+            && !logged.paths().any(|path| self.covers(path))
+    }
+
+    fn may_be_ancestor_stop(&self, logged: &LoggedEvent) -> bool {
+        matches!(logged.entry, Entry::Stop(_))
+            && !StopFilter::always_matches(logged.entry.workspace_id(), self.covers(&logged.path))
     }
 
     /// Whether a workspace, given with its ancestors, is among the endpoint's.
@@ -166,21 +194,17 @@ impl Endpoint {
         }
     }
 
-    /// The filter for the stops among `events`. It reads the tree only if one of them may be an
-    /// ancestor's stop.
+    /// The filter for the stops and moves among `events`. It reads the tree only if one of them may
+    /// be about an ancestor.
     pub(super) async fn stop_filter(
         &self,
         store: &Deliveries,
         namespace: &Namespace,
         events: &[LoggedEvent],
     ) -> Result<StopFilter, StoreError> {
-        let needs_ancestors = events.iter().any(|logged| {
-            matches!(logged.entry, Entry::Stop(_))
-                && !StopFilter::always_matches(
-                    logged.entry.workspace_id(),
-                    self.covers(&logged.path),
-                )
-        });
+        let needs_ancestors = events
+            .iter()
+            .any(|logged| self.may_be_ancestor_stop(logged) || self.may_be_ancestor_move(logged));
         if !needs_ancestors {
             return Ok(StopFilter::default());
         }

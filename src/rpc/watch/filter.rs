@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use approval_api::{names::WorkspaceId, proto::EventType};
-use approval_core::approval::{Entry, stop_visibility::StopFilter};
+use approval_core::approval::{
+    Entry,
+    stop_visibility::{AncestorMove, StopFilter},
+};
 use approval_engine::{
     auth::{ReadScope, Scope},
     feed::Topic,
@@ -12,9 +15,9 @@ use approval_store::log::events::LoggedEvent;
 
 use crate::proto::convert;
 
-/// A subscriber with roles in more subtrees than this checks every event of its namespace instead,
-/// because each topic takes memory for as long as the stream lasts.
-const MAX_SCOPE_TOPICS: usize = 100;
+/// A subscriber with more subtrees in its roles, or with more ancestors, gets one wider topic
+/// instead, because each topic takes memory for as long as the stream lasts.
+pub(super) const MAX_TOPICS: usize = 100;
 
 /// The events that a subscriber gets.
 pub(super) struct EventFilter {
@@ -32,7 +35,7 @@ impl EventFilter {
         }
         match &self.read_scope.scope {
             Scope::All => vec![Topic::All],
-            Scope::Subtrees(roots) if roots.len() > MAX_SCOPE_TOPICS => vec![Topic::All],
+            Scope::Subtrees(roots) if roots.len() > MAX_TOPICS => vec![Topic::All],
             Scope::Subtrees(roots) => {
                 let own = self.read_scope.requested_by.clone().map(Topic::Requester);
                 roots.iter().cloned().map(Topic::Subtree).chain(own).collect()
@@ -42,7 +45,8 @@ impl EventFilter {
 
     pub(super) fn matches(&self, logged: &LoggedEvent) -> bool {
         if let Entry::Stop(event) = &logged.entry {
-            return self.matches_above(logged)
+            return self.has_type(logged)
+                && self.has_subtrees()
                 && StopFilter::always_matches(&event.workspace_id, self.watches(&logged.path));
         }
 
@@ -57,17 +61,31 @@ impl EventFilter {
         self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()))
     }
 
-    /// Whether the subscriber gets an event if it is about an ancestor of a watched workspace.
-    pub(super) fn matches_above(&self, logged: &LoggedEvent) -> bool {
-        matches!(logged.entry, Entry::Stop(_))
-            && self.has_type(logged)
-            && self.read_scope.scope != Scope::Subtrees(Vec::new())
+    /// A requester without another role has none, and gets only the events of its own calls.
+    fn has_subtrees(&self) -> bool {
+        self.read_scope.scope != Scope::Subtrees(Vec::new())
     }
 
-    /// The workspaces that the request or the subscriber's roles name.
-    pub(super) fn named_workspaces(&self) -> Vec<WorkspaceId> {
+    /// Whether the subscriber can get any event about an ancestor of a watched workspace.
+    pub(super) fn follows_ancestors(&self) -> bool {
+        const TYPES: [EventType; 3] =
+            [EventType::Stopped, EventType::Resumed, EventType::WorkspaceMoved];
+        let watches_all = self.workspaces.is_empty() && self.read_scope.scope == Scope::All;
+        let has_types = self.types.is_empty() || TYPES.iter().any(|one| self.types.contains(one));
+        self.has_subtrees() && !watches_all && has_types
+    }
+
+    /// Whether the subscriber gets an event if it is about an ancestor of a watched workspace.
+    pub(super) fn matches_above(&self, logged: &LoggedEvent) -> bool {
+        (matches!(logged.entry, Entry::Stop(_)) || logged.entry.as_move().is_some())
+            && self.has_type(logged)
+            && self.follows_ancestors()
+    }
+
+    /// Whether the request or the subscriber's roles name a workspace.
+    pub(super) fn names(&self, workspace: &WorkspaceId) -> bool {
         let roots = self.read_scope.scope.roots().unwrap_or_default();
-        roots.iter().chain(&self.workspaces).cloned().collect()
+        roots.contains(workspace) || self.workspaces.contains(workspace)
     }
 
     /// Whether the subscriber has asked for the first workspace of a path, and may read it.
@@ -76,7 +94,7 @@ impl EventFilter {
     }
 
     /// Whether the subscriber has asked for the first workspace of a path.
-    fn selects(&self, path: &[WorkspaceId]) -> bool {
+    pub(super) fn selects(&self, path: &[WorkspaceId]) -> bool {
         let levels = if self.include_descendants { path.len() } else { 1 };
         self.workspaces.is_empty()
             || path.iter().take(levels).any(|id| self.workspaces.contains(id))
@@ -92,6 +110,12 @@ impl EventFilter {
             Entry::Approval(_) | Entry::BudgetUsed(_) => return logged,
         };
         Arc::new(LoggedEvent { entry, ..(*logged).clone() })
+    }
+
+    /// The move of an ancestor as the subscriber sees it. `None` for other events.
+    pub(super) fn ancestor_move(&self, logged: &LoggedEvent) -> Option<AncestorMove> {
+        let moved = logged.entry.as_move()?;
+        Some(AncestorMove::new(moved, &logged.path, |path| self.read_scope.scope.covers(path)))
     }
 
     /// An escalation also needs permission to read its approval, which may have moved away since.

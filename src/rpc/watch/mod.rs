@@ -9,10 +9,13 @@ use approval_api::{
         watch_approvals_response::Message,
     },
 };
-use approval_core::{approval::ApprovalView, error::Error};
+use approval_core::{
+    approval::{ApprovalView, stop_visibility::AncestorMove},
+    error::Error,
+};
 use approval_engine::{
     auth::{Caller, ReadScope, permissions::Rpc},
-    feed::{Feed, Subscription, cursor::Cursor},
+    feed::{Feed, Subscription, Topic, cursor::Cursor},
     turns::Class,
 };
 use approval_policy::Policy;
@@ -90,6 +93,7 @@ pub struct Update {
 
 enum Payload {
     Event(Arc<LoggedEvent>),
+    AncestorMove { revision: i64, moved: Box<AncestorMove> },
     Pending(Box<ApprovalView>),
     Bookmark(proto::Bookmark),
 }
@@ -100,7 +104,7 @@ impl Update {
         // The path of a pending approval was not read, so only a role for all workspaces counts.
         let path = match &payload {
             Payload::Event(logged) => &logged.origin[..],
-            Payload::Pending(_) | Payload::Bookmark(_) => &[],
+            Payload::AncestorMove { .. } | Payload::Pending(_) | Payload::Bookmark(_) => &[],
         };
         let may_list = subscriber.scope(&namespace).is_some_and(|scope| scope.covers(path));
         let subscriber = subscriber.principal().clone();
@@ -124,7 +128,7 @@ impl Update {
         match &self.payload {
             Payload::Event(logged) => logged.bytes(),
             Payload::Pending(approval) => approval.text_bytes(),
-            Payload::Bookmark(_) => 0,
+            Payload::AncestorMove { .. } | Payload::Bookmark(_) => 0,
         }
     }
 
@@ -135,7 +139,7 @@ impl Update {
 
     /// Whether the message is an event.
     pub fn is_event(&self) -> bool {
-        matches!(self.payload, Payload::Event(_))
+        matches!(self.payload, Payload::Event(_) | Payload::AncestorMove { .. })
     }
 
     pub(crate) fn into_message(self) -> Result<WatchApprovalsResponse, Error> {
@@ -156,6 +160,9 @@ impl Update {
                     }
                 }
                 Message::Event(event)
+            }
+            Payload::AncestorMove { revision, moved } => {
+                Message::Event(convert::ancestor_move(&self.namespace, *revision, moved))
             }
             Payload::Pending(approval) => {
                 let mut approval = convert::approval(approval, &approval.annotations, policy)?;
@@ -178,7 +185,8 @@ pub struct Watch {
     subscription: Subscription,
     /// The event that is being filtered. It stays here if [`Self::next`] is cancelled meanwhile.
     unfiltered: Option<Arc<LoggedEvent>>,
-    ancestors: Ancestors,
+    /// `None` until an event needs them, and again once an event has outdated them.
+    ancestors: Option<Ancestors>,
     filter: EventFilter,
     namespace: Namespace,
     epoch: Uuid,
@@ -247,13 +255,14 @@ impl Watch {
         permissions: RenewedCaller,
     ) -> Self {
         let pending_complete = pending.is_some();
+        let topics = topics(&filter, None);
         let mut watch = Self {
             store: store.clone(),
             pending: pending.unwrap_or_default().into(),
             first: VecDeque::new(),
-            subscription: feed.subscribe(&cursor.namespace, cursor.position(), filter.topics()),
+            subscription: feed.subscribe(&cursor.namespace, cursor.position(), topics),
             unfiltered: None,
-            ancestors: Ancestors::default(),
+            ancestors: None,
             filter,
             namespace: cursor.namespace,
             epoch: cursor.epoch,
@@ -282,9 +291,13 @@ impl Watch {
         }
 
         loop {
-            if let Some(logged) = self.take_if_matching().await? {
-                let position = logged.position();
-                return Ok(self.update(Payload::Event(self.filter.redact(logged)), position));
+            if let Some(logged) = self.unfiltered.clone() {
+                let payload = self.filter_event(&logged).await?;
+                self.unfiltered = None;
+                if let Some(payload) = payload {
+                    return Ok(self.update(payload, logged.position()));
+                }
+                tokio::task::consume_budget().await;
             }
 
             let logged = tokio::select! {
@@ -306,34 +319,48 @@ impl Watch {
         }
     }
 
-    /// Takes the unfiltered event, and returns it if the subscriber gets it.
-    async fn take_if_matching(&mut self) -> Result<Option<Arc<LoggedEvent>>, Error> {
+    /// What the subscriber gets of an event, if anything. Cancel safe.
+    async fn filter_event(&mut self, logged: &Arc<LoggedEvent>) -> Result<Option<Payload>, Error> {
+        if self.ancestors.as_ref().is_some_and(|known| known.is_outdated_by(logged, &self.filter)) {
+            self.set_ancestors(None);
+        }
+
         loop {
-            if self.unfiltered.is_some() && self.permissions.are_stale() {
+            if self.permissions.are_stale() {
                 self.renew_permissions()?;
             }
-            let Some(logged) = &self.unfiltered else { return Ok(None) };
             if self.filter.matches(logged) {
-                return Ok(self.unfiltered.take());
+                return Ok(Some(Payload::Event(self.filter.redact(logged.clone()))));
             }
-            if self.filter.matches_above(logged) {
-                let is_above = Box::pin(self.ancestors.include(
-                    logged,
-                    &self.store,
-                    &self.namespace,
-                    &self.filter,
-                ))
-                .await?;
-                if self.permissions.are_stale() {
-                    continue;
-                }
-                if is_above {
-                    return Ok(self.unfiltered.take());
-                }
+            if !self.filter.matches_above(logged) {
+                return Ok(None);
             }
-            self.unfiltered = None;
-            tokio::task::consume_budget().await;
+
+            match &self.ancestors {
+                // The permissions may change during the read, so the checks start over.
+                None => Box::pin(self.read_ancestors()).await?,
+                Some(ancestors) if ancestors.matches(logged, &self.filter) => break,
+                Some(_) => return Ok(None),
+            }
         }
+
+        let revision = logged.revision;
+        Ok(Some(match self.filter.ancestor_move(logged) {
+            Some(moved) => Payload::AncestorMove { revision, moved: Box::new(moved) },
+            None => Payload::Event(self.filter.redact(logged.clone())),
+        }))
+    }
+
+    async fn read_ancestors(&mut self) -> Result<(), Error> {
+        let head = self.subscription.head();
+        let ancestors = Ancestors::read(&self.store, &self.namespace, &self.filter, head).await?;
+        self.set_ancestors(Some(ancestors));
+        Ok(())
+    }
+
+    fn set_ancestors(&mut self, ancestors: Option<Ancestors>) {
+        self.subscription.set_topics(topics(&self.filter, ancestors.as_ref()));
+        self.ancestors = ancestors;
     }
 
     fn renew_permissions(&mut self) -> Result<(), Error> {
@@ -346,8 +373,7 @@ impl Watch {
             return Err(Error::PolicyReloaded);
         }
         self.filter.read_scope = read_scope;
-        self.ancestors = Ancestors::default();
-        self.subscription.set_topics(self.filter.topics());
+        self.set_ancestors(None);
         Ok(())
     }
 
@@ -393,4 +419,15 @@ impl Watch {
         let cursor = Cursor { namespace: self.namespace.clone(), epoch: self.epoch, revision, tag };
         Update::new(payload, self.namespace.clone(), cursor.encode(), self.permissions.caller())
     }
+}
+
+/// The topics that include every event that a subscriber may need.
+fn topics(filter: &EventFilter, ancestors: Option<&Ancestors>) -> Vec<Topic> {
+    let mut topics = filter.topics();
+    match ancestors {
+        Some(ancestors) => topics.extend(ancestors.topics()),
+        None if filter.follows_ancestors() => topics.push(Topic::AnyAncestor),
+        None => {}
+    }
+    topics
 }

@@ -10,3 +10,4 @@ mod permissions;
 mod plain_http;
 mod platform;
 mod policy;
+mod streams;

@@ -139,3 +139,21 @@ async fn a_watch_waits_for_a_server_that_is_not_up_yet() {
         Fixture::spawn_with(|server| server.settings(&[("SERVER__LISTEN", &listen)])).await;
     until(&mut log_lines, "connected").await;
 }
+
+#[tokio::test]
+async fn watch_names_a_moved_ancestor_as_such() {
+    let Fixture { server, backend, admin, .. } = Fixture::new().await;
+    for (id, parent) in [("org", ""), ("tree", "org"), ("other", "")] {
+        admin.put_workspace(id, parent).await.unwrap();
+    }
+    backend.require("tree", "delete_workspace").await;
+    let lead = Person::of("tree-approver", server.address);
+    let mut watcher = Watcher::start(&lead, &[]);
+    // The pending request shows that the stream has started.
+    watcher.line().await;
+
+    admin.put_workspace("org", "other").await.unwrap();
+
+    let lines = [watcher.line().await, watcher.line().await];
+    assert!(lines.iter().any(|line| line.ends_with("moved            ancestor org")), "{lines:?}");
+}

@@ -31,4 +31,5 @@ pub mod shared_process;
 pub mod snapshot;
 pub mod stream_check;
 pub mod tool;
+pub mod tree;
 pub mod watch;

@@ -48,6 +48,15 @@ pub async fn next_stop_event(stream: &mut tonic::Streaming<WatchApprovalsRespons
     }
 }
 
+/// The next event, of any kind.
+pub async fn next_event(stream: &mut tonic::Streaming<WatchApprovalsResponse>) -> Event {
+    loop {
+        if let Some(Message::Event(event)) = next(stream).await.message {
+            return event;
+        }
+    }
+}
+
 pub fn revision(response: &WatchApprovalsResponse) -> i64 {
     match response.message.as_ref().unwrap() {
         Message::Event(event) => event.revision,

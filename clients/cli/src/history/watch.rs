@@ -153,9 +153,11 @@ fn print_text(message: Message, names: &WorkspaceNames) -> Result<(), CommandFai
             }
             Some(Subject::BudgetUse(used)) => allowed_line(&event, &used, names),
             Some(Subject::Stop(stop)) => stop_line(&event, &stop, names),
-            Some(Subject::Workspace(mut workspace)) => {
-                workspace.display_name = names.name(&workspace.id).to_owned();
-                workspace_line(&event, &workspace, names)
+            Some(Subject::Workspace(workspace)) => {
+                workspace_line(&event, "workspace", workspace, names)
+            }
+            Some(Subject::Ancestor(ancestor)) => {
+                workspace_line(&event, "ancestor", ancestor, names)
             }
             // Streams have no passkeys, but a newer server may have other subjects.
             Some(Subject::Passkey(_)) | None => return Ok(()),
@@ -175,7 +177,13 @@ fn pending_line(approval: &Approval) -> String {
     line(approval.create_time, display::state_word(approval.state()), approval, &details)
 }
 
-fn workspace_line(event: &Event, workspace: &Workspace, names: &WorkspaceNames) -> String {
+/// `noun` says what the workspace is to the subscriber.
+fn workspace_line(
+    event: &Event,
+    noun: &str,
+    mut workspace: Workspace,
+    names: &WorkspaceNames,
+) -> String {
     let kind = match event.r#type() {
         EventType::WorkspaceCreated => "created",
         EventType::WorkspaceMoved => "moved",
@@ -188,10 +196,16 @@ fn workspace_line(event: &Event, workspace: &Workspace, names: &WorkspaceNames) 
         "" => String::new(),
         parent => format!("below {}, ", names.label(parent)),
     };
+    let details = match event.actor.as_str() {
+        // The caller may not read this ancestor.
+        "" => String::new(),
+        actor => format!("  {to}{}", by(actor)),
+    };
+
+    workspace.display_name = names.name(&workspace.id).to_owned();
+    let workspace = crate::workspace::tree::label(&workspace);
     let time = times::date(event.time);
-    let workspace = crate::workspace::tree::label(workspace);
-    let by = by(&event.actor);
-    format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  workspace {workspace}  {to}{by}\n")
+    format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {noun} {workspace}{details}\n")
 }
 
 fn stop_line(event: &Event, stop: &Stop, names: &WorkspaceNames) -> String {

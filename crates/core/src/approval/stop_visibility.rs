@@ -1,15 +1,21 @@
 //! Who learns of a stop, and who gets its reason. Lists, streams, webhooks and chats share these
-//! rules.
+//! rules. Streams and webhooks also get the move of an ancestor, because it changes which stops
+//! apply.
 //!
 //! A *path* is a workspace followed by its ancestors.
 
 use std::collections::BTreeSet;
 
 use approval_api::names::{Text, WorkspaceId};
+use jiff::Timestamp;
 
-use super::stop::{StopEvent, is_everywhere};
+use super::{
+    stop::{StopEvent, is_everywhere},
+    workspace::WorkspaceEvent,
+};
 
-/// Selects the stops that affect the workspaces that a reader follows.
+/// Selects the stops that affect the workspaces that a reader follows, and the moves of their
+/// ancestors.
 #[derive(Debug, Default)]
 pub struct StopFilter {
     ancestors: BTreeSet<WorkspaceId>,
@@ -20,6 +26,20 @@ impl StopFilter {
     pub fn new<'a>(paths: impl IntoIterator<Item = &'a [WorkspaceId]>) -> Self {
         let ancestors = paths.into_iter().flat_map(|path| path.iter().skip(1));
         Self { ancestors: ancestors.cloned().collect() }
+    }
+
+    /// Adds the path of another followed workspace.
+    pub fn insert(&mut self, path: &[WorkspaceId]) {
+        self.ancestors.extend(path.iter().skip(1).cloned());
+    }
+
+    pub fn ancestors(&self) -> &BTreeSet<WorkspaceId> {
+        &self.ancestors
+    }
+
+    /// Whether a move takes a followed workspace along.
+    pub fn matches_move(&self, moved: &WorkspaceEvent) -> bool {
+        self.ancestors.contains(&moved.workspace_id)
     }
 
     /// `is_followed`: whether the reader follows the stopped workspace itself.
@@ -47,6 +67,28 @@ impl StopEvent {
             Some(roots) => path.iter().any(|workspace| roots.contains(workspace)),
         };
         if shows_reason { self.clone() } else { Self { reason: Text::empty(), ..self.clone() } }
+    }
+}
+
+/// What a reader learns when an ancestor of its workspaces moves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AncestorMove {
+    pub workspace_id: WorkspaceId,
+    pub time: Timestamp,
+    /// The parent, the tags and the actor. `None` unless the reader may read the ancestor.
+    pub details: Option<WorkspaceEvent>,
+}
+
+impl AncestorMove {
+    /// `path` is the ancestor's current path. `is_visible` says whether the reader may read the
+    /// first workspace of a path.
+    pub fn new(
+        moved: &WorkspaceEvent,
+        path: &[WorkspaceId],
+        is_visible: impl Fn(&[WorkspaceId]) -> bool,
+    ) -> Self {
+        let details = if is_visible(path) { Some(moved.redacted(is_visible)) } else { None };
+        Self { workspace_id: moved.workspace_id.clone(), time: moved.time, details }
     }
 }
 

@@ -235,6 +235,14 @@ impl<A> Entry<A> {
         if let Self::Workspace(event) = self { event.paths.as_ref() } else { None }
     }
 
+    /// The event, if it is a move of a workspace.
+    pub fn as_move(&self) -> Option<&WorkspaceEvent> {
+        match self {
+            Self::Workspace(event) if event.kind == WorkspaceEventKind::Moved => Some(event),
+            Self::Workspace(_) | Self::Approval(_) | Self::Stop(_) | Self::BudgetUsed(_) => None,
+        }
+    }
+
     pub fn kind(&self) -> EntryKind {
         match self {
             Self::Approval(event) => EntryKind::Approval(event.kind),

@@ -7,12 +7,12 @@ use std::{
 };
 
 use approval_api::names::{Principal, WorkspaceId};
-use approval_core::approval::Entry;
+use approval_core::approval::{Entry, stop::is_everywhere};
 use approval_store::log::{Position, events::LoggedEvent};
 use tokio::sync::Notify;
 
 /// The events that may concern a subscriber. A topic grants nothing: the subscriber still checks
-/// its permissions for each event. A stop belongs to every topic, because it may cover the subtree.
+/// its permissions for each event. A stop of the whole namespace belongs to every topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Topic {
     All,
@@ -20,6 +20,10 @@ pub enum Topic {
     Subtree(WorkspaceId),
     /// The events of a principal's requests and budget uses.
     Requester(Principal),
+    /// The stops and moves of this workspace itself, which concern its descendants.
+    Ancestor(WorkspaceId),
+    /// The stops and moves of all workspaces, for a subscriber that cannot list its ancestors.
+    AnyAncestor,
 }
 
 impl Topic {
@@ -28,13 +32,20 @@ impl Topic {
             Self::All => true,
             Self::Subtree(root) => logged.paths().any(|path| path.contains(root)),
             Self::Requester(principal) => requester(logged) == Some(principal),
+            Self::Ancestor(id) => concerns_descendants(logged) && logged.entry.workspace_id() == id,
+            Self::AnyAncestor => concerns_descendants(logged),
         };
         is_addressed || concerns_everyone(logged)
     }
 
     fn all_of(logged: &LoggedEvent) -> impl Iterator<Item = Self> {
         let subtrees = logged.paths().flatten().cloned().map(Self::Subtree);
-        subtrees.chain(requester(logged).cloned().map(Self::Requester)).chain([Self::All])
+        let mut others = vec![Self::All];
+        others.extend(requester(logged).cloned().map(Self::Requester));
+        if concerns_descendants(logged) {
+            others.extend([Self::Ancestor(logged.entry.workspace_id().clone()), Self::AnyAncestor]);
+        }
+        subtrees.chain(others)
     }
 }
 
@@ -46,8 +57,12 @@ fn requester(logged: &LoggedEvent) -> Option<&Principal> {
     }
 }
 
+fn concerns_descendants(logged: &LoggedEvent) -> bool {
+    matches!(&logged.entry, Entry::Stop(_)) || logged.entry.as_move().is_some()
+}
+
 fn concerns_everyone(logged: &LoggedEvent) -> bool {
-    matches!(&logged.entry, Entry::Stop(_))
+    matches!(&logged.entry, Entry::Stop(event) if is_everywhere(&event.workspace_id))
 }
 
 pub(super) type SubscriberId = u64;
@@ -145,6 +160,7 @@ impl Subscribers {
 
 #[cfg(test)]
 mod tests {
+    use approval_core::approval::workspace::WorkspaceEventKind;
     use futures_util::FutureExt;
 
     use super::*;
@@ -167,5 +183,24 @@ mod tests {
         assert_eq!(subscribers.unpark(red.0, at(4)), None);
         assert!(green.1.notified().now_or_never().is_none());
         assert_eq!(subscribers.unpark(green.0, at(4)), Some(at(4)));
+    }
+
+    #[test]
+    fn move_wakes_only_the_subscribers_of_the_moved_workspaces_descendants() {
+        let mut subscribers = Subscribers::default();
+        let descendant = Arc::new(Notify::new());
+        let unrelated = Arc::new(Notify::new());
+        for (ancestor, woken) in [("w1", &descendant), ("red", &unrelated)] {
+            let id = subscribers.add(&[Topic::Ancestor(workspace(ancestor))], woken.clone());
+            subscribers.park(id);
+        }
+        let mut moved = event(1, "red");
+        let Entry::Workspace(of_w1) = &mut moved.entry else { unreachable!() };
+        of_w1.kind = WorkspaceEventKind::Moved;
+
+        subscribers.wake(&moved);
+
+        assert!(descendant.notified().now_or_never().is_some());
+        assert!(unrelated.notified().now_or_never().is_none());
     }
 }

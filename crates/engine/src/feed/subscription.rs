@@ -127,6 +127,11 @@ impl Subscription {
         self.tail.state().log.unwrap_or(Log::NONE).epoch
     }
 
+    /// The newest revision that is known to be committed. No delivered event is newer.
+    pub fn head(&self) -> i64 {
+        self.tail.state().log.unwrap_or(Log::NONE).head
+    }
+
     /// Changes the topics of all events after the last position that the caller has seen.
     pub fn set_topics(&mut self, topics: Vec<Topic>) {
         let subscribers = &mut self.tail.state().subscribers;

@@ -3,12 +3,11 @@
 
 use std::{collections::HashMap, mem, time::Duration};
 
-use approval_api::names::Namespace;
+use approval_api::{names::Namespace, proto::Event};
 use approval_core::{
     approval::{Entry, stop_visibility::StopFilter},
     error::Error,
 };
-use approval_policy::Policy;
 use approval_service::{
     extension::deliveries::{
         Backlog, Deliveries, EndpointLease, LoggedEvent, Position, Retry, TailPage,
@@ -23,7 +22,7 @@ use super::{
     EndpointWorker, MAX_READ_SIZE,
     schedule::{PROBE_INTERVAL, Schedule, Turn, TurnEnd},
 };
-use crate::{delivery::SendError, endpoint::Endpoint, formats::webhook::Webhook};
+use crate::{delivery::SendError, formats::webhook::Webhook};
 
 /// A turn starts no further request after this long, so that other namespaces get theirs.
 const MAX_TURN_DURATION: Duration = Duration::from_secs(1);
@@ -177,12 +176,17 @@ impl EndpointWorker {
         let page = self.page(namespace, turn.backlog.cursor, tail).map_err(SendError::retryable)?;
         turn.backlog.cursor = page.start;
         for logged in page.events {
-            if self.endpoint.subscribes_to_entry(&logged, stops) {
+            let ancestor_move = self.endpoint.ancestor_move(&logged, stops);
+            if ancestor_move.is_some() || self.endpoint.subscribes_to_entry(&logged, stops) {
                 if self.draining.is_cancelled() || Instant::now() >= deadline {
                     return Ok(TurnEnd::HasMore);
                 }
                 turn.event_time = Some(logged.entry.time());
-                self.send_event(webhook, namespace, &logged).await?;
+                let event = match &ancestor_move {
+                    Some(moved) => convert::ancestor_move(namespace, logged.revision, moved),
+                    None => self.visible_event(namespace, &logged).map_err(SendError::retryable)?,
+                };
+                send_event(webhook, &event, logged.tag).await?;
                 self.metrics.delivered.inc();
                 turn.has_delivered = true;
             }
@@ -191,18 +195,17 @@ impl EndpointWorker {
         Ok(if page.has_more { TurnEnd::HasMore } else { TurnEnd::CaughtUp })
     }
 
-    async fn send_event(
-        &self,
-        webhook: &Webhook,
-        namespace: &Namespace,
-        logged: &LoggedEvent,
-    ) -> Result<(), SendError> {
-        // A restored database reuses revisions for other events, so the tag distinguishes them.
-        let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
-        let policy = self.policy.get();
-        let json =
-            body(namespace, logged, &policy, &self.endpoint).map_err(SendError::retryable)?;
-        webhook.send(&id, &json).await
+    /// An event without what the endpoint may not read.
+    fn visible_event(&self, namespace: &Namespace, logged: &LoggedEvent) -> Result<Event, Error> {
+        let endpoint = &self.endpoint;
+        let visible = match &logged.entry {
+            Entry::Stop(event) => &Entry::Stop(event.redacted(&logged.path, endpoint.roots())),
+            Entry::Workspace(event) => {
+                &Entry::Workspace(event.redacted(|path| endpoint.covers(path)))
+            }
+            Entry::Approval(_) | Entry::BudgetUsed(_) => &logged.entry,
+        };
+        convert::event(namespace, logged.revision, visible, &logged.annotations, &self.policy.get())
     }
 
     fn finish_turn(&self, progress: &mut Progress, turn: Turn) {
@@ -235,18 +238,9 @@ impl EndpointWorker {
     }
 }
 
-/// The event as protobuf JSON.
-fn body(
-    namespace: &Namespace,
-    logged: &LoggedEvent,
-    policy: &Policy,
-    endpoint: &Endpoint,
-) -> Result<String, Error> {
-    let visible = match &logged.entry {
-        Entry::Stop(event) => &Entry::Stop(event.redacted(&logged.path, endpoint.roots())),
-        Entry::Workspace(event) => &Entry::Workspace(event.redacted(|path| endpoint.covers(path))),
-        Entry::Approval(_) | Entry::BudgetUsed(_) => &logged.entry,
-    };
-    let event = convert::event(namespace, logged.revision, visible, &logged.annotations, policy)?;
-    proto::line(&event).map_err(Error::internal)
+/// Sends an event as protobuf JSON.
+async fn send_event(webhook: &Webhook, event: &Event, tag: i64) -> Result<(), SendError> {
+    // A restored database reuses revisions for other events, so the tag distinguishes them.
+    let id = format!("event-{}-{}-{tag:016x}", event.namespace, event.revision);
+    webhook.send(&id, &proto::line(event).map_err(SendError::retryable)?).await
 }

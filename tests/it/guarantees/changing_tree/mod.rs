@@ -11,7 +11,7 @@ use crate::{
     harness::{Caller, TestServer, assert_error, binding, request},
     requests::with_key,
     server::policy_text,
-    watch,
+    watch::{self, next_event},
 };
 
 mod batching;
@@ -97,17 +97,6 @@ async fn new_events(caller: &Caller) -> tonic::Streaming<proto::WatchApprovalsRe
     let mut stream = caller.watch(Default::default()).await.unwrap();
     watch::next(&mut stream).await;
     stream
-}
-
-/// The next event of a stream, of any kind.
-async fn next_event(stream: &mut tonic::Streaming<proto::WatchApprovalsResponse>) -> proto::Event {
-    loop {
-        if let Some(proto::watch_approvals_response::Message::Event(event)) =
-            watch::next(stream).await.message
-        {
-            return event;
-        }
-    }
 }
 
 /// A call in w1, with its action as the key.

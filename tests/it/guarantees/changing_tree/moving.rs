@@ -111,8 +111,11 @@ async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
         };
         let mut stream = caller.watch(request).await.unwrap();
         for &(id, parent_id) in expected {
-            let Some(Subject::Workspace(moved)) = next_event(&mut stream).await.subject else {
-                panic!("not a move")
+            // A filter outside the caller's roles also gets the same ancestors for every guess.
+            let moved = loop {
+                if let Some(Subject::Workspace(moved)) = next_event(&mut stream).await.subject {
+                    break moved;
+                }
             };
             assert_eq!(moved.id, id);
             assert_eq!(moved.parent_id, parent_id);

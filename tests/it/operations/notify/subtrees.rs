@@ -1,12 +1,12 @@
 //! What the endpoints of one subtree get, compared with a stream for the same subtree.
 
-use std::collections::HashMap;
-
 use approval_client::proto::{WatchApprovalsResponse, watch_approvals_response::Message};
 use serde_json::Value;
 use tonic::Streaming;
 
-use crate::{fixture::Fixture, notify::Endpoint, receiver::Receiver, rng::seeded_rng, watch};
+use crate::{
+    fixture::Fixture, notify::Endpoint, receiver::Receiver, rng::seeded_rng, tree::Tree, watch,
+};
 
 /// The subtree in which `tree-approver` has a role.
 const TEAM: &str = "tree";
@@ -19,21 +19,10 @@ fn team_endpoint(kind: &str, receiver: &Receiver) -> Endpoint {
     Endpoint::new("team", kind, &url, &format!("workspaces = ['{TEAM}']"))
 }
 
-/// Each workspace's parent, which is empty for a root.
-#[derive(Debug, Default)]
-struct Tree(HashMap<&'static str, &'static str>);
-
-impl Tree {
-    fn is_within(&self, workspace: &str, root: &str) -> bool {
-        workspace == root
-            || self.0.get(workspace).is_some_and(|parent| self.is_within(parent, root))
-    }
-
-    /// The one kind of logged event that only the webhook gets.
-    fn is_escalation_above_team(&self, event: &Value) -> bool {
-        event["type"] == "EVENT_TYPE_ESCALATED"
-            && !self.is_within(event["workspaceId"].as_str().unwrap(), TEAM)
-    }
+/// The one kind of logged event that only the webhook gets.
+fn is_escalation_above_team(event: &Value, tree: &Tree) -> bool {
+    event["type"] == "EVENT_TYPE_ESCALATED"
+        && !tree.is_within(event["workspaceId"].as_str().unwrap(), TEAM)
 }
 
 fn find_stop<'a>(events: &'a [Value], stop_id: &str) -> Option<&'a Value> {
@@ -92,7 +81,7 @@ async fn webhook_and_stream_get_the_same_events_in_generated_trees() {
         let last = alice.stop("", &format!("agent-{round}")).await.unwrap();
 
         let mut posted = posted_until(&mut webhook, &last).await;
-        posted.retain(|event| !tree.is_escalation_above_team(event));
+        posted.retain(|event| !is_escalation_above_team(event, &tree));
         assert_eq!(posted, streamed_until(&mut stream, &last).await, "{tree:?}");
 
         // They share their rule for stops, so they could be wrong in the same way.
