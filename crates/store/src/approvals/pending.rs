@@ -1,4 +1,4 @@
-//! Finds pending approvals: all of a namespace, and the namespaces that have any.
+//! Finds pending approvals: in a namespace or in some subtrees, and the namespaces that have any.
 
 use std::sync::LazyLock;
 
@@ -15,26 +15,35 @@ use super::{
     listing::{Selection, selected},
 };
 use crate::{
-    Store, StoreError,
+    Lease, Store, StoreError,
     client::rows::{Columns, column, sql_limit},
     log::{self, Log, columns::Group, events::MAX_AVERAGE_EVENT_BYTES},
+    workspaces::texts,
 };
 
 /// How many approvals are read at a time. With a limit of a million, the planner would read and
 /// sort the whole history.
 const CHUNK_SIZE: i64 = 1_000;
 
-/// A chunk of the open approvals, oldest first, with their workspaces and those they escalated to.
-/// Events record which ancestors an approval was escalated to. The first event is always addressed
-/// to its own workspace.
-const PENDING: &str = "\
-SELECT /* pending_approvals() */ a.id, a.state = 'PENDING' AS is_pending, a.workspace_id,
+/// The columns of an [`OpenApproval`]. Events record which ancestors an approval was escalated to,
+/// and are read only if `$4` is true. The first event is always addressed to its own workspace.
+macro_rules! open_approval_columns {
+    () => {
+        "a.id, a.state = 'PENDING' AS is_pending, a.workspace_id,
     a.requested_by,
     CASE WHEN $4 AND a.version > 1 THEN ARRAY(
         SELECT e.workspace_id FROM approval_authority.events AS e
         WHERE e.namespace = $1 AND e.approval_id = a.id
         ORDER BY e.namespace, e.approval_id, e.version
-    ) ELSE '{}' END AS addressed_to
+    ) ELSE '{}' END AS addressed_to"
+    };
+}
+
+/// A chunk of the open approvals, oldest first.
+const PENDING: &str = concat!(
+    "SELECT /* pending_approvals() */ ",
+    open_approval_columns!(),
+    "
 FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
@@ -44,7 +53,45 @@ CROSS JOIN LATERAL (
     FROM approval_authority.approvals AS a
     WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
 ) AS a
-ORDER BY a.id";
+ORDER BY a.id"
+);
+
+/// Up to `$3` open approvals of the subtrees of `$2`, oldest first. Without any, one row has a null
+/// id. If the subtrees have `$3` workspaces or more, it reads no approval and sets `is_too_large`.
+///
+/// A deletion cancels the approvals below it, so the walk skips tombstones.
+const PENDING_BELOW: &str = concat!(
+    "\
+WITH /* pending_approvals_below() */ RECURSIVE below (id) AS (
+    SELECT q.id COLLATE \"C\" FROM unnest($2::text[]) AS q (id)
+    UNION
+    SELECT w.id FROM below AS b
+    CROSS JOIN LATERAL (
+        SELECT w.id FROM approval_authority.workspaces AS w
+        WHERE w.namespace = $1 AND w.parent_id = b.id AND NOT w.is_deleted OFFSET 0
+    ) AS w
+), subtrees AS MATERIALIZED (
+    SELECT b.id FROM below AS b LIMIT $3::bigint
+)
+SELECT t.is_too_large, ",
+    open_approval_columns!(),
+    "
+FROM (SELECT count(*) >= $3 AS is_too_large FROM subtrees) AS t
+LEFT JOIN LATERAL (
+    SELECT o.approval_id FROM subtrees AS s
+    CROSS JOIN LATERAL (
+        SELECT o.approval_id FROM approval_authority.open_approvals AS o
+        WHERE o.namespace = $1 AND o.workspace_id = s.id OFFSET 0
+    ) AS o
+    WHERE NOT t.is_too_large LIMIT $3
+) AS o ON true
+LEFT JOIN LATERAL (
+    SELECT a.id, a.state, a.workspace_id, a.requested_by, a.version
+    FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
+) AS a ON true
+ORDER BY a.id"
+);
 
 /// Some approvals as they were at a revision. An approval's state at a revision is its state after
 /// its last event up to that revision.
@@ -146,36 +193,12 @@ impl Store {
         (visible, requested_by): (&Selection, Option<&Principal>),
         addressed: &Selection,
     ) -> Result<(Vec<Uuid>, Log), StoreError> {
-        let tx = self.begin_snapshot().await?;
-        let log = log::read(&tx, namespace).await?;
-        let needs_escalations = *addressed != Selection::All;
-        let mut ids = Vec::new();
-        let mut last = Uuid::nil();
-        loop {
-            let parameters: [&(dyn ToSql + Sync); 4] =
-                [&namespace.as_str(), &last, &CHUNK_SIZE, &needs_escalations];
-            let rows = tx.rows(PENDING, &parameters).await?;
-            let mut chunk = rows.iter().map(OpenApproval::read).collect::<Result<Vec<_>, _>>()?;
-            last = chunk.last().map_or(last, |one| one.id);
-            chunk.retain(|one| one.is_pending);
+        let tx = self.new_snapshot().await?;
+        let search = PendingSearch { on: &tx, namespace, visible, requested_by, addressed };
+        let reads = async { tokio::try_join!(biased; log::read(&tx, namespace), search.find()) };
+        let (log, ids) = tx.begin_snapshot_with(reads).await?;
 
-            let workspaces = chunk.iter().map(|one| one.workspace.clone()).collect();
-            let workspaces = selected(&tx, namespace, visible, workspaces).await?;
-            let own_name = requested_by.map(Principal::as_str);
-            chunk.retain(|one| {
-                workspaces.contains(&one.workspace) || own_name == Some(one.requested_by)
-            });
-
-            let workspaces = chunk.iter().flat_map(|one| &one.addressed_to).cloned().collect();
-            let workspaces = selected(&tx, namespace, addressed, workspaces).await?;
-            chunk.retain(|one| one.addressed_to.iter().any(|id| workspaces.contains(id)));
-
-            ids.extend(chunk.iter().map(|one| one.id));
-            if (rows.len() as i64) < CHUNK_SIZE {
-                break;
-            }
-        }
-        tx.end().await?.confirm().await?;
+        tx.end_and_confirm().await?;
         Ok((ids, log))
     }
 
@@ -203,7 +226,98 @@ impl Store {
     }
 }
 
-/// A row of `PENDING`.
+/// The arguments of [`Store::pending`], and its snapshot.
+#[derive(Clone, Copy)]
+struct PendingSearch<'a> {
+    on: &'a Lease,
+    namespace: &'a Namespace,
+    visible: &'a Selection,
+    requested_by: Option<&'a Principal>,
+    addressed: &'a Selection,
+}
+
+impl PendingSearch<'_> {
+    /// Reads only some subtrees if it can, so that a team does not pay for its tenant's backlog.
+    ///
+    /// A move cancels the approvals below it. So a pending approval is still in the subtree of
+    /// every workspace that it has escalated to.
+    async fn find(self) -> Result<Vec<Uuid>, StoreError> {
+        const ALL: &Selection = &Selection::All;
+        let found = match (self.addressed, self.visible, self.requested_by) {
+            (Selection::These(roots), _, _) => self.find_below(roots).await?,
+            (Selection::Below(roots), _, _) => {
+                Self { addressed: ALL, ..self }.find_below(roots).await?
+            }
+            (Selection::All, Selection::Below(roots), None) => {
+                Self { visible: ALL, ..self }.find_below(roots).await?
+            }
+            (Selection::All, _, _) => None,
+        };
+        match found {
+            Some(ids) => Ok(ids),
+            None => self.scan_namespace().await,
+        }
+    }
+
+    /// The matching approvals in some subtrees. `None` if the subtrees have too many workspaces or
+    /// approvals for one chunk.
+    async fn find_below(self, roots: &[WorkspaceId]) -> Result<Option<Vec<Uuid>>, StoreError> {
+        let parameters: [&(dyn ToSql + Sync); 4] =
+            [&self.namespace.as_str(), &texts(roots), &CHUNK_SIZE, &self.needs_escalations()];
+        let rows = self.on.rows(PENDING_BELOW, &parameters).await?;
+
+        let Some(first) = rows.first() else { return Ok(None) };
+        if Columns::of(first).get("is_too_large")? || rows.len() as i64 >= CHUNK_SIZE {
+            return Ok(None);
+        }
+        if Columns::of(first).get::<Option<Uuid>>("id")?.is_none() {
+            return Ok(Some(Vec::new()));
+        }
+        self.matching_ids(&rows).await.map(Some)
+    }
+
+    async fn scan_namespace(self) -> Result<Vec<Uuid>, StoreError> {
+        let mut ids = Vec::new();
+        let mut after = Uuid::nil();
+        loop {
+            let parameters: [&(dyn ToSql + Sync); 4] =
+                [&self.namespace.as_str(), &after, &CHUNK_SIZE, &self.needs_escalations()];
+            let rows = self.on.rows(PENDING, &parameters).await?;
+            ids.extend(self.matching_ids(&rows).await?);
+
+            match rows.last() {
+                Some(last) if rows.len() as i64 == CHUNK_SIZE => {
+                    after = Columns::of(last).get("id")?;
+                }
+                Some(_) | None => return Ok(ids),
+            }
+        }
+    }
+
+    fn needs_escalations(self) -> bool {
+        *self.addressed != Selection::All
+    }
+
+    async fn matching_ids(self, rows: &[Row]) -> Result<Vec<Uuid>, StoreError> {
+        let mut chunk = rows.iter().map(OpenApproval::read).collect::<Result<Vec<_>, _>>()?;
+        chunk.retain(|one| one.is_pending);
+
+        let workspaces = chunk.iter().map(|one| one.workspace.clone()).collect();
+        let workspaces = selected(self.on, self.namespace, self.visible, workspaces).await?;
+        let own_name = self.requested_by.map(Principal::as_str);
+        chunk.retain(|one| {
+            workspaces.contains(&one.workspace) || own_name == Some(one.requested_by)
+        });
+
+        let workspaces = chunk.iter().flat_map(|one| &one.addressed_to).cloned().collect();
+        let workspaces = selected(self.on, self.namespace, self.addressed, workspaces).await?;
+        chunk.retain(|one| one.addressed_to.iter().any(|id| workspaces.contains(id)));
+
+        Ok(chunk.iter().map(|one| one.id).collect())
+    }
+}
+
+/// A row of `PENDING` or `PENDING_BELOW`.
 struct OpenApproval<'a> {
     id: Uuid,
     is_pending: bool,

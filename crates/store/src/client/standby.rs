@@ -34,7 +34,7 @@ impl ClosedSessions {
         self.count.fetch_add(1, Ordering::AcqRel);
     }
 
-    fn unchecked(&self) -> Option<u64> {
+    pub(super) fn unchecked(&self) -> Option<u64> {
         let count = self.count.load(Ordering::Acquire);
         (count > self.checked.load(Ordering::Acquire)).then_some(count)
     }

@@ -297,6 +297,15 @@ impl Transaction {
         self.lease.send_confirmation("").await
     }
 
+    /// Ends a snapshot, and [confirms](Lease::confirm) its reads in the same round trip.
+    pub(crate) async fn end_and_confirm(self) -> Result<(), StoreError> {
+        // The check of the standby can fail, and an open transaction would then cost a connection.
+        if self.closed_sessions.unchecked().is_some() {
+            return self.end().await?.confirm().await;
+        }
+        self.lease.send_confirmation(&format!("ROLLBACK; {BEGIN}")).await
+    }
+
     pub(crate) async fn rollback(self) -> Result<(), StoreError> {
         self.end().await.map(drop)
     }
@@ -316,6 +325,11 @@ impl Transaction {
         let executed = self.with_timeout(both).await?;
         self.lease.mark_healthy();
         Ok(executed.map(drop)?)
+    }
+
+    /// The connection of a snapshot that [has ended](Self::end_snapshot_with).
+    pub(crate) fn into_lease(self) -> Lease {
+        self.lease
     }
 
     /// Rolls back, and returns the connection for another transaction.

@@ -227,14 +227,18 @@ impl Store {
         revision: i64,
         validate: impl FnOnce(&Log, Option<i64>) -> Result<(), Error>,
     ) -> Result<Log, Error> {
-        let tx = self.begin_snapshot().await?;
-        let log = log::read(&tx, namespace).await?;
-        let at = tx.rows(log::EVENT_AT, &[&namespace.as_str(), &revision]).await?;
+        let tx = self.new_snapshot().await?;
+        let parameters: [&(dyn ToSql + Sync); 2] = [&namespace.as_str(), &revision];
+        let reads = async {
+            tokio::try_join!(biased; log::read(&tx, namespace), tx.rows(log::EVENT_AT, &parameters))
+        };
+        let reads = tx.end_snapshot_with(&[log::LOGS, log::EVENT_AT], reads);
+        let (log, at) = tx.begin_snapshot_with(reads).await?;
+
         let tag =
             at.first().map(|row| Columns::of(row).get("batch_id").map(log::tag)).transpose()?;
-        let lease = tx.end().await?;
         if let Err(refusal) = validate(&log, tag) {
-            lease.confirm().await?;
+            tx.into_lease().confirm().await?;
             return Err(refusal);
         }
         Ok(log)

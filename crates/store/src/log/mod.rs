@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use approval_api::names::Namespace;
 use approval_core::{approval::ApprovalKey, error::Error};
 use jiff::Timestamp;
-use tokio_postgres::Statement;
+use tokio_postgres::{Row, Statement};
 use uuid::Uuid;
 
 use self::confirmed::{ConfirmedEvent, LogProgress, missing_event};
@@ -140,7 +140,7 @@ impl Log {
 }
 
 /// The epoch and the two ends of each log.
-const LOGS: &str = "\
+pub(crate) const LOGS: &str = "\
 SELECT /* logs() */ q.ordinal, l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision,
     e.batch_id, l.erasures
 FROM unnest($1::text[]) WITH ORDINALITY AS q (namespace, ordinal)
@@ -311,10 +311,15 @@ pub(super) async fn read(on: &Lease, namespace: &Namespace) -> Result<Log, Store
 }
 
 async fn read_all(on: &Lease, namespaces: &[&str]) -> Result<Vec<Log>, StoreError> {
-    let mut logs = vec![Log::NONE; namespaces.len()];
-    for row in &on.rows(LOGS, &[&namespaces]).await? {
+    decode_logs(&on.rows(LOGS, &[&namespaces]).await?, namespaces.len())
+}
+
+/// Decodes the rows of `LOGS` for this many namespaces.
+fn decode_logs(rows: &[Row], count: usize) -> Result<Vec<Log>, StoreError> {
+    let mut logs = vec![Log::NONE; count];
+    for row in rows {
         let columns = Columns::of(row);
-        let index = ordinal_to_index(columns.get("ordinal")?, namespaces.len())?;
+        let index = ordinal_to_index(columns.get("ordinal")?, count)?;
         logs[index] = from_columns(columns)?;
     }
     Ok(logs)
@@ -373,9 +378,9 @@ impl Store {
     /// failover cannot lose it. Use it before you tell anybody the log's last revision.
     pub async fn confirmed_log(&self, namespace: &Namespace) -> Result<Log, StoreError> {
         let lease = self.reading_connection().await?;
-        let log = read(&lease, namespace).await?;
-        lease.confirm().await?;
-        Ok(log)
+        let names: &[&str] = &[namespace.as_str()];
+        let rows = lease.confirmed_rows(LOGS, &[&names]).await?;
+        Ok(decode_logs(&rows, 1)?.pop().unwrap_or(Log::NONE))
     }
 
     /// Creates the logs of some namespaces, except those that exist.

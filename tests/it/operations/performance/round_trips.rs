@@ -37,7 +37,7 @@ const CALLS: &[(Rpc, &str, &str, usize)] = &[
     (Rpc::ListApprovals, "tree-approver", "{}", 4),
     (Rpc::ListStops, "alice", "{}", 1),
     (Rpc::GetPolicy, "alice", "{}", 0),
-    (Rpc::GetStatus, "alice", "{}", 6),
+    (Rpc::GetStatus, "alice", "{}", 3),
     (Rpc::ListWorkspaces, "alice", "{}", 1),
     (Rpc::ListWorkspaces, "tree-approver", "{}", 3),
     (Rpc::GetStats, "alice", "{}", 3),
