@@ -38,9 +38,10 @@ impl Admission {
     ) -> Result<Self, Error> {
         let class = match kind {
             CallKind::Read => Class::Read,
-            CallKind::Write | CallKind::Stream if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
+            CallKind::Stream => Class::Start,
+            CallKind::Write if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
             CallKind::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
-            CallKind::Write | CallKind::Stream | CallKind::Urgent => return Ok(Self::default()),
+            CallKind::Write | CallKind::Urgent => return Ok(Self::default()),
         };
 
         let max_wait = match deadline {
@@ -56,7 +57,7 @@ impl Admission {
         let turn = turn.await.map_err(|_| Error::TimedOut)?;
         let waited = Some(start.elapsed());
 
-        if class == Class::Read {
+        if matches!(class, Class::Read | Class::Start) {
             caller.call().keep_turn(turn);
             return Ok(Self { write_turn: None, waited });
         }

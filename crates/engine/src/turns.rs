@@ -14,6 +14,7 @@
 //! | `rpc::apply_policy` | A call that has waited evaluates its large context again, long after its first turn. |
 //! | `rpc::stop` | A stop commits without a turn, but counting its impact afterwards is expensive. |
 //! | `rpc::stats` | The counts take several statements, so the call queues again between them. |
+//! | `rpc::watch` | A stream gives up its turn before its first message, so each further page of pending approvals takes another. |
 //! | `rpc::watch::delivery` | A stream cannot hold a turn for its whole life, so it takes one for each large event. |
 //! | the inbox's `CurrentUser::begin_page` | A form commits without a turn, and needs one only if it responds with a page. |
 //! | the inbox's `search` | A search reads many batches, so it queues again between them. |
@@ -42,7 +43,10 @@ pub enum Class {
     Read,
     /// A large request is parsed and evaluated in a turn.
     Write,
-    /// Takes a turn for each large event.
+    /// A stream holds a turn until its first message is ready, and takes another for each further
+    /// page of pending approvals.
+    Start,
+    /// A stream takes a turn for each large event.
     Stream,
     /// The stop's pages, a passkey's prompt, and counting a stop's impact. They have separate
     /// turns, so that they never wait behind the person's other reads.
@@ -72,7 +76,7 @@ impl Default for Turns {
 impl Turns {
     pub fn queue(&self, principal: &Principal, class: Class) -> TurnQueue {
         let shares = match class {
-            Class::Read | Class::Emergency => &self.reading,
+            Class::Read | Class::Start | Class::Emergency => &self.reading,
             Class::Write | Class::Stream => &self.computing,
         };
         let own = shares.of(&(principal.clone(), class));

@@ -123,7 +123,7 @@ async fn deliver(
 
         // One event can wake thousands of a principal's streams, so they pass it on a few at a
         // time. The turn is taken in this task, because the transport stops polling a stream whose
-        // client does not read. Pending approvals already wait for the principal's connections.
+        // client does not read. Pending approvals were already read in a turn.
         if update.is_event() && update.bytes() > MAX_SMALL_BYTES {
             tokio::select! {
                 () = sender.closed() => return Ok(()),

@@ -9,8 +9,8 @@ use approval_api::{
 use approval_core::error::Error;
 use approval_engine::{
     auth::{Caller, ReadScope, permissions::Rpc},
-    feed::{Feed, Subscription, Topic, cursor::Cursor},
-    turns::Class,
+    feed::{Subscription, Topic, cursor::Cursor},
+    turns::{Class, TurnQueue},
 };
 use approval_store::{
     Store,
@@ -48,6 +48,9 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
 const PENDING_PAGE_SIZE: usize = 16;
 
 /// `WatchApprovals`. The client's deadline limits only the start of the stream.
+///
+/// The call already has its turn. A start that has begun finishes in that turn even if its client
+/// has gone, because abandoning a snapshot would close a connection to the database.
 pub(super) async fn watch_approvals(
     service: Arc<ApprovalService>,
     mut request: Request<WatchApprovalsRequest>,
@@ -59,10 +62,13 @@ pub(super) async fn watch_approvals(
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
     let turns = service.turns.queue(caller.principal(), Class::Stream);
-    let start =
-        Box::pin(
-            async move { start(&service, caller, WatchQuery::parse(request.into_inner())?).await },
-        );
+    let start = Box::pin(async move {
+        let call = caller.call().clone();
+        let watch = start(&service, caller, WatchQuery::parse(request.into_inner())?).await;
+        // The stream keeps its caller, and would keep the turn with it.
+        call.end_turn();
+        watch
+    });
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
     let messages = delivery::stream(watch, slot, turns, write_timeout, draining);
@@ -74,6 +80,9 @@ pub struct Watch {
     store: Store,
     /// The remaining pending approvals, as they were at the start.
     pending: VecDeque<Uuid>,
+    /// Without turns, thousands of streams would queue for the principal's connections, in front of
+    /// its lists.
+    page_turns: TurnQueue,
     /// Messages to send before the first event: pending approvals, and then the bookmark.
     first: VecDeque<Update>,
     subscription: Subscription,
@@ -89,7 +98,8 @@ pub struct Watch {
     permissions: RenewedCaller,
 }
 
-/// Checks the caller's permissions and finds the start of the subscription.
+/// Checks the caller's permissions, finds the start of the subscription, and reads its first
+/// pending approvals.
 pub async fn start(
     service: &ApprovalService,
     caller: Caller,
@@ -100,6 +110,7 @@ pub async fn start(
     let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
         query;
 
+    let page_turns = service.turns.queue(caller.principal(), Class::Start);
     let caller = caller.into_calling(Rpc::WatchApprovals);
     let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = permissions.read_scope()?;
@@ -136,49 +147,43 @@ pub async fn start(
         }
     };
 
-    Ok(Watch::at(store, feed, filter, cursor, pending, permissions))
+    let pending_complete = pending.is_some();
+    let mut watch = Watch {
+        store: store.clone(),
+        pending: pending.unwrap_or_default().into(),
+        page_turns,
+        first: VecDeque::new(),
+        subscription: feed.subscribe(&cursor.namespace, cursor.position(), topics(&filter, None)),
+        unfiltered: None,
+        ancestors: None,
+        filter,
+        namespace: cursor.namespace,
+        epoch: cursor.epoch,
+        next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
+        permissions,
+    };
+    let bookmark = watch.bookmark(pending_complete);
+    watch.first.push_back(bookmark);
+    if !watch.pending.is_empty() {
+        watch.read_pending().await?;
+    }
+    Ok(watch)
 }
 
 impl Watch {
-    fn at(
-        store: &Store,
-        feed: &Feed,
-        filter: EventFilter,
-        cursor: Cursor,
-        pending: Option<Vec<Uuid>>,
-        permissions: RenewedCaller,
-    ) -> Self {
-        let pending_complete = pending.is_some();
-        let topics = topics(&filter, None);
-        let mut watch = Self {
-            store: store.clone(),
-            pending: pending.unwrap_or_default().into(),
-            first: VecDeque::new(),
-            subscription: feed.subscribe(&cursor.namespace, cursor.position(), topics),
-            unfiltered: None,
-            ancestors: None,
-            filter,
-            namespace: cursor.namespace,
-            epoch: cursor.epoch,
-            next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
-            permissions,
-        };
-        let bookmark = watch.bookmark(pending_complete);
-        watch.first.push_back(bookmark);
-        watch
-    }
-
     /// Waits for the next message. An error ends the stream.
     pub async fn next(&mut self, draining: &CancellationToken) -> Result<Update, Error> {
-        if self.permissions.are_stale() {
-            self.renew_permissions()?;
-        }
-
         if !self.first.is_empty() && draining.is_cancelled() {
             return Err(Error::Draining);
         }
-        while !self.pending.is_empty() && self.first.len() <= 1 {
+        if !self.pending.is_empty() && self.first.len() <= 1 {
+            let _turn = Box::pin(self.page_turns.turn()).await;
             Box::pin(self.read_pending()).await?;
+        }
+
+        // After the read, because the permissions may change while it waits.
+        if self.permissions.are_stale() {
+            self.renew_permissions()?;
         }
         if let Some(first) = self.first.pop_front() {
             return Ok(first);

@@ -31,7 +31,7 @@ pub enum CallKind {
     Read,
     /// Takes a turn only if its request is large.
     Write,
-    /// Opens a stream. It takes a turn only if its request is large.
+    /// Opens a stream. It holds a turn until its first message is ready.
     Stream,
     /// May be about to prevent an operation, so no valid request takes a turn.
     Urgent,

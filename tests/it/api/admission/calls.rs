@@ -5,7 +5,7 @@ use std::{net::SocketAddr, pin::pin};
 use approval_client::proto::{ListApprovalsRequest, Outcome};
 use approval_engine::{
     auth::permissions::Rpc,
-    turns::Class::{Read, Stream, Write},
+    turns::Class::{Read, Start, Stream, Write},
 };
 use futures_util::future::join_all;
 use tonic::{Code, Request, client::Grpc, transport::Endpoint};
@@ -63,9 +63,9 @@ async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
             | Rpc::GetStats
             | Rpc::GetTraffic
             | Rpc::ListObservedBackends => vec![(0, Some(Read))],
+            Rpc::WatchApprovals => vec![(0, Some(Start)), (LARGE_BYTES, Some(Start))],
             Rpc::RequireApproval
             | Rpc::PrepareApproval
-            | Rpc::WatchApprovals
             | Rpc::WithdrawApproval
             | Rpc::LiftDenial
             | Rpc::ReportResult

@@ -14,8 +14,10 @@ mod calls;
 mod pages;
 mod queued;
 mod queued_reads;
+mod starts;
 
-const CLASSES: [Class; 4] = [Class::Read, Class::Write, Class::Stream, Class::Emergency];
+const CLASSES: [Class; 5] =
+    [Class::Read, Class::Write, Class::Start, Class::Stream, Class::Emergency];
 
 /// A server with an inbox, on which Alice and Bob have every role.
 async fn start() -> (Fixture, AliceTurns) {
