@@ -137,7 +137,14 @@ impl AuthLayer {
         timeout_header::check(&head.headers)?;
         let body = bodies::receive(body, slot).await?;
 
-        let kind = Rpc::from_path(head.uri.path()).ok_or(Error::RoleMissing)?.kind();
+        let rpc = Rpc::from_path(head.uri.path()).ok_or(Error::RoleMissing)?;
+        if rpc == Rpc::WatchApprovals {
+            // While the start queues, its filter is still in the request.
+            slot.check_filter(body.len())
+                .inspect_err(|_| log_over_limit(head, caller.principal()))?;
+        }
+
+        let kind = rpc.kind();
         let deadline = timeout_header::in_headers(&head.headers);
         let admission = Admission::wait(&self.turns, caller, slot, kind, deadline, |bytes| {
             protocol.is_larger_than(&body, bytes)

@@ -225,6 +225,26 @@ impl CallSlot {
         Ok(self.charge(bytes))
     }
 
+    /// Reserves memory for a stream's filter, and [checks](Self::check_filter) it.
+    pub(crate) fn reserve_filter(self: &Arc<Self>, bytes: usize) -> Result<ReservedMemory, Error> {
+        let reserved = self.reserve(bytes)?;
+        self.check_filter(bytes)?;
+        Ok(reserved)
+    }
+
+    /// Fails if a filter whose memory is reserved has taken its principal past half of the budget.
+    /// A filter stays as long as its stream, so the other half is kept for messages. A small filter
+    /// never fails.
+    pub(super) fn check_filter(&self, bytes: usize) -> Result<(), Error> {
+        if self.counted(bytes) > 0
+            && self.pool().memory.lock().holds_more_than_half(&self.principal)
+        {
+            METRICS.refused_by_principal_limit.inc();
+            return Err(Error::TooManyCalls);
+        }
+        Ok(())
+    }
+
     /// Counts memory that is in use already, until the result is dropped.
     pub(crate) fn charge(self: &Arc<Self>, bytes: usize) -> ReservedMemory {
         self.count(bytes);

@@ -102,6 +102,10 @@ impl MemoryBudget {
         true
     }
 
+    pub(super) fn holds_more_than_half(&self, principal: &Option<Principal>) -> bool {
+        self.by_principal.get(principal).is_some_and(|usage| usage.held > self.limit / 2)
+    }
+
     /// Counts memory that is in use already. The largest user is evicted, even if it is the same
     /// principal.
     pub(super) fn add(&mut self, principal: &Option<Principal>, holder: &Holder, bytes: usize) {

@@ -102,7 +102,8 @@ impl Harness {
             calls_per_principal: 1_000,
             streams: 30_000,
             streams_per_principal: 10_000,
-            memory: 1024 * 1024,
+            // Large enough that no single filter takes half of it.
+            memory: 32 * 1024 * 1024,
             write_timeout,
             ping_interval: write_timeout,
         };

@@ -17,7 +17,10 @@ use approval_engine::feed::Topic;
 use approval_store::{Store, log::events::LoggedEvent};
 use futures_util::future::try_join_all;
 
-use super::filter::{EventFilter, MAX_TOPICS};
+use super::{
+    filter::{EventFilter, MAX_TOPICS},
+    memory::FilterMemory,
+};
 
 /// How many paths one stream asks for at a time, so that a large filter does not hold up the
 /// streams that share its reads.
@@ -35,20 +38,24 @@ pub(super) struct Ancestors {
 
 impl Ancestors {
     /// `revision` must have been committed already. Cancel safe.
+    ///
+    /// Their memory counts as they arrive, because a filter can have a hundred times its own size
+    /// in ancestors. So this also fails as [`FilterMemory::resize`] does.
     pub(super) async fn read(
         store: &Store,
         namespace: &Namespace,
         filter: &EventFilter,
+        memory: &mut FilterMemory,
         revision: i64,
     ) -> Result<Self, Error> {
         let mut ancestors = Self { watched: StopFilter::default(), hidden: None, revision };
-        ancestors.add(&filter.workspaces, store, namespace, filter).await?;
+        ancestors.add(&filter.workspaces, store, namespace, filter, memory).await?;
 
         // The filter may select a role's workspace without naming it.
         if filter.workspaces.is_empty() || filter.include_descendants && ancestors.hidden.is_some()
         {
             let roots = filter.read_scope.scope.roots().unwrap_or_default();
-            ancestors.add(roots, store, namespace, filter).await?;
+            ancestors.add(roots, store, namespace, filter, memory).await?;
         }
         Ok(ancestors)
     }
@@ -59,12 +66,14 @@ impl Ancestors {
         store: &Store,
         namespace: &Namespace,
         filter: &EventFilter,
+        memory: &mut FilterMemory,
     ) -> Result<(), Error> {
         for chunk in workspaces.chunks(MAX_QUEUED_PATHS) {
             let reads = chunk.iter().map(|workspace| store.path_for_stream(namespace, workspace));
             for path in try_join_all(reads).await? {
                 self.insert(&path, filter);
             }
+            memory.resize(filter, self.ids())?;
         }
         Ok(())
     }
@@ -77,6 +86,11 @@ impl Ancestors {
         } else {
             self.hidden.get_or_insert_default();
         }
+    }
+
+    /// The ids that are kept in memory.
+    pub(super) fn ids(&self) -> impl Iterator<Item = &WorkspaceId> {
+        self.watched.ancestors().iter().chain(self.hidden.iter().flat_map(StopFilter::ancestors))
     }
 
     /// Topics that include every event that [`matches`](Self::matches) or

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-use self::{ancestors::Ancestors, filter::EventFilter, update::Payload};
+use self::{ancestors::Ancestors, filter::EventFilter, memory::FilterMemory, update::Payload};
 pub use self::{query::WatchQuery, update::Update};
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
@@ -39,6 +39,7 @@ use crate::{
 mod ancestors;
 mod delivery;
 mod filter;
+mod memory;
 mod query;
 mod update;
 
@@ -62,9 +63,11 @@ pub(super) async fn watch_approvals(
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
     let turns = service.turns.queue(caller.principal(), Class::Stream);
+    let memory = FilterMemory::of(&slot);
     let start = Box::pin(async move {
         let call = caller.call().clone();
-        let watch = start(&service, caller, WatchQuery::parse(request.into_inner())?).await;
+        let query = WatchQuery::parse(request.into_inner(), memory)?;
+        let watch = start(&service, caller, query).await;
         // The stream keeps its caller, and would keep the turn with it.
         call.end_turn();
         watch
@@ -91,6 +94,7 @@ pub struct Watch {
     /// `None` until an event needs them, and again once an event has outdated them.
     ancestors: Option<Ancestors>,
     filter: EventFilter,
+    memory: FilterMemory,
     namespace: Namespace,
     epoch: Uuid,
     /// The time of the next bookmark.
@@ -107,14 +111,22 @@ pub async fn start(
 ) -> Result<Watch, Error> {
     let store = &service.store.of(&caller);
     let feed = &service.feed.with_store(store.clone());
-    let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
-        query;
+    let WatchQuery {
+        namespace,
+        workspaces,
+        include_descendants,
+        types,
+        from,
+        after_cursor,
+        mut memory,
+    } = query;
 
     let page_turns = service.turns.queue(caller.principal(), Class::Start);
     let caller = caller.into_calling(Rpc::WatchApprovals);
     let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = permissions.read_scope()?;
     let filter = EventFilter { read_scope, workspaces, include_descendants, types };
+    memory.resize(&filter, [])?;
 
     let mut pending = None;
     let cursor = match from {
@@ -157,6 +169,7 @@ pub async fn start(
         unfiltered: None,
         ancestors: None,
         filter,
+        memory,
         namespace: cursor.namespace,
         epoch: cursor.epoch,
         next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
@@ -252,7 +265,8 @@ impl Watch {
 
     async fn read_ancestors(&mut self) -> Result<(), Error> {
         let head = self.subscription.head();
-        let ancestors = Ancestors::read(&self.store, &self.namespace, &self.filter, head).await?;
+        let Self { store, namespace, filter, memory, .. } = self;
+        let ancestors = Ancestors::read(store, namespace, filter, memory, head).await?;
         self.set_ancestors(Some(ancestors));
         Ok(())
     }

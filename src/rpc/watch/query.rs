@@ -6,6 +6,7 @@ use approval_api::{
 };
 use approval_core::error::Error;
 
+use super::memory::FilterMemory;
 use crate::proto::fields::FieldParser;
 
 /// The events to send, and where to start. Empty lists match everything.
@@ -17,6 +18,7 @@ pub struct WatchQuery {
     pub(super) from: WatchStart,
     /// Decoded only after the caller's permissions are checked. Empty if `from` applies.
     pub(super) after_cursor: String,
+    pub(super) memory: FilterMemory,
 }
 
 impl WatchQuery {
@@ -29,10 +31,14 @@ impl WatchQuery {
             types: Vec::new(),
             from: WatchStart::Unspecified,
             after_cursor,
+            memory: FilterMemory::UNCOUNTED,
         }
     }
 
-    pub(super) fn parse(request: WatchApprovalsRequest) -> Result<Self, Error> {
+    pub(super) fn parse(
+        request: WatchApprovalsRequest,
+        memory: FilterMemory,
+    ) -> Result<Self, Error> {
         FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
             let workspaces = fields.workspace_filter(&request.workspace_ids);
@@ -51,6 +57,7 @@ impl WatchQuery {
                 types: types?,
                 from: from?,
                 after_cursor: request.after_cursor,
+                memory,
             })
         })
     }

@@ -10,7 +10,9 @@ use crate::{
 
 mod ancestors;
 mod generated_trees;
+mod large_filters;
 mod shared_reads;
+mod snapshots;
 
 type Stream = Streaming<WatchApprovalsResponse>;
 
