@@ -8,12 +8,12 @@ use approval_client::proto::{
 use serde_json::json;
 use tonic::Code;
 
-use super::support::{COUNT_EVENTS, TwoServers};
+use super::support::{COUNT_EVENTS, TwoServers, join_and_wait};
 use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
     harness::{assert_error, id, request_with},
-    requests::{delete_workspace, for_person, mint_token, with_reason, with_wait},
+    requests::{delete_workspace, for_person, mint_token},
     server::{policy_text, tokens_text},
     watch::{events, from},
 };
@@ -207,12 +207,9 @@ async fn invisible_text_is_neither_a_reason_nor_a_required_context() {
 
 #[tokio::test]
 async fn waiting_call_gets_a_denial_that_allows_a_retry() {
-    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let request_id = backend.require_pending(delete_workspace("w1")).await.id;
-    // The call's new reason adds an event, which shows that the call has joined.
-    let call = with_reason("still needed", with_wait(50, delete_workspace("w1")));
-    let waiting = backend.ask_in_background(call);
-    database.until_count(COUNT_EVENTS, 2..).await;
+    let waiting = join_and_wait(&backend, &request_id, delete_workspace("w1")).await;
 
     alice.ask_for_change(&request_id, "take a backup first").await;
 

@@ -14,10 +14,9 @@ use crate::{
     database::Database,
     edit::{Edit, inline},
     fixture::Fixture,
-    guarantees::support::{HeldLock, TwoServers, envoy_check},
+    guarantees::support::{HeldLock, TwoServers, envoy_check, join_and_wait},
     harness::{Caller, assert_error, assert_stopped, binding, request},
-    poll::eventually,
-    requests::{delete_workspace, naming, ungated, with_reason, with_wait},
+    requests::{delete_workspace, naming, ungated},
     server::{ServerBuilder, policy_text, tokens_text},
 };
 
@@ -223,13 +222,7 @@ async fn waiting_call_consumes_its_named_approval_after_a_reload_exempts_the_act
     let policy = policy_text().add_key("actions.wipe", inline("{}"));
     let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
     let id = backend.require_pending(request("w1", "wipe")).await.id;
-    // The request shows the call's new reason once the call has joined it.
-    let call = with_reason("still needed", with_wait(30, naming(&id, request("w1", "wipe"))));
-    let waiting = backend.ask_in_background(call);
-    eventually("the call has joined", async || {
-        !alice.get(&id).await.unwrap().additional_reasons.is_empty()
-    })
-    .await;
+    let waiting = join_and_wait(&backend, &id, naming(&id, request("w1", "wipe"))).await;
 
     let allow_all = inline("[{ when = 'true', allow = true }]");
     server.reload(&policy.add_key("actions.wipe.cases", allow_all), &tokens_text()).await;

@@ -21,10 +21,10 @@ use tonic::Code;
 use crate::{
     database::{cluster_dir, deploy, installation},
     fixture::Fixture,
-    guarantees::support::{COUNT_APPROVALS, COUNT_EVENTS, TwoServers, envoy_check},
+    guarantees::support::{COUNT_APPROVALS, COUNT_EVENTS, TwoServers, envoy_check, join_and_wait},
     harness::{Caller, assert_error, assert_stopped},
     poll::until_some,
-    requests::{delete_workspace, ungated, with_key, with_wait},
+    requests::{delete_workspace, ungated, with_key},
     server::{ServerBuilder, policy_text},
     service::{Service, call, principal, revocation, stop_of_everything},
     watch::{self, next_stop_event},
@@ -49,8 +49,8 @@ async fn stop_refuses_the_next_call_on_another_server() {
     let keyed_call = with_key("execution-1", delete_workspace("w2"));
     backend.obtain_approval(&alice, keyed_call.clone()).await;
     backend.require_approved(keyed_call.clone()).await;
-    backend.require_pending(delete_workspace("w3")).await;
-    let waiting = backend.ask_in_background(with_wait(60, delete_workspace("w3")));
+    let pending_id = backend.require_pending(delete_workspace("w3")).await.id;
+    let waiting = join_and_wait(&backend, &pending_id, delete_workspace("w3")).await;
 
     alice.stop("", "").await.unwrap();
 

@@ -8,9 +8,9 @@ use uuid::Uuid;
 
 use crate::{
     fixture::Fixture,
+    guarantees::support::join_and_wait,
     harness::{Caller, assert_error},
-    poll::eventually,
-    requests::{delete_workspace, naming, with_key, with_reason, with_wait},
+    requests::{delete_workspace, naming, with_key},
     server::{policy_text, tokens_text},
 };
 
@@ -160,13 +160,7 @@ async fn used_key_is_not_replayed_for_another_approval() {
 async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
     let Fixture { backend, .. } = Fixture::new().await;
     let id = prepare_deletion(&backend, "w1").await.id;
-    // The request shows the call's new reason once the call has joined it.
-    let call = with_reason("still needed", with_wait(60, naming(&id, delete_workspace("w1"))));
-    let waiting = backend.ask_in_background(call);
-    eventually("the call has joined", async || {
-        !backend.get(&id).await.unwrap().additional_reasons.is_empty()
-    })
-    .await;
+    let waiting = join_and_wait(&backend, &id, naming(&id, delete_workspace("w1"))).await;
 
     backend.withdraw(&id).await.unwrap();
 

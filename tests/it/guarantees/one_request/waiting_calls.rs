@@ -14,7 +14,7 @@ use tonic_types::StatusExt;
 use crate::{
     database::Database,
     fixture::Fixture,
-    guarantees::support::{COUNT_APPROVALS, COUNT_TRANSACTIONS},
+    guarantees::support::{COUNT_APPROVALS, COUNT_TRANSACTIONS, join_and_wait},
     harness::{Caller, assert_error, id},
     requests::{delete_workspace, in_namespace, with_wait},
     server::ServerBuilder,
@@ -46,7 +46,7 @@ async fn waiting_call_is_woken_by_an_approval_on_another_server() {
     let other_server = ServerBuilder::new(&database.url).start().await;
     let alice = other_server.caller("alice").await;
     let request_id = backend.require_pending(delete_workspace("w1")).await.id;
-    let call = start_waiting(&backend, delete_workspace("w1"));
+    let call = join_and_wait(&backend, &request_id, delete_workspace("w1")).await;
 
     alice.approve(&request_id).await;
 
@@ -61,7 +61,7 @@ async fn waiting_call_is_woken_by_a_denial_on_another_server() {
     let other_server = ServerBuilder::new(&database.url).start().await;
     let alice = other_server.caller("alice").await;
     let request_id = backend.require_pending(delete_workspace("w1")).await.id;
-    let call = start_waiting(&backend, delete_workspace("w1"));
+    let call = join_and_wait(&backend, &request_id, delete_workspace("w1")).await;
 
     alice.deny(&request_id).await;
 
@@ -118,9 +118,9 @@ async fn second_of_two_waiting_calls_needs_its_own_approval() {
 async fn denial_of_the_same_operation_for_another_requester_ends_the_wait() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let other_backend = server.caller("backend-2").await;
-    backend.require_pending(delete_workspace("w1")).await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
     let others_id = other_backend.require_pending(delete_workspace("w1")).await.id;
-    let call = start_waiting(&backend, delete_workspace("w1"));
+    let call = join_and_wait(&backend, &request_id, delete_workspace("w1")).await;
 
     alice.deny(&others_id).await;
 
