@@ -55,10 +55,7 @@ pub(super) fn deduct(headers: &mut http::HeaderMap, waited: Duration) -> Result<
 /// Refuses a call that could not complete in time, before it begins.
 pub(crate) fn check(headers: &http::HeaderMap) -> Result<(), Error> {
     match in_headers(headers) {
-        Some(deadline) if deadline < MIN_TIMEOUT => {
-            let why = format!("must be at least {} ms", MIN_TIMEOUT.as_millis());
-            Err(Error::invalid("timeout", why))
-        }
+        Some(deadline) if deadline < MIN_TIMEOUT => Err(Error::DeadlineTooShort),
         Some(_) | None => Ok(()),
     }
 }

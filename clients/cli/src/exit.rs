@@ -309,7 +309,9 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
             Code::InvalidArgument => (Exit::Usage, ""),
             Code::PermissionDenied => (Exit::Refused, ""),
             Code::FailedPrecondition | Code::Aborted | Code::OutOfRange => (Exit::StateChanged, ""),
-            Code::ResourceExhausted | Code::Unavailable => (Exit::TryAgain, ""),
+            Code::ResourceExhausted | Code::Unavailable | Code::DeadlineExceeded => {
+                (Exit::TryAgain, "")
+            }
             _ => (Exit::Failure, ""),
         },
     }

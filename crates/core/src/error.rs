@@ -23,6 +23,7 @@ pub struct Violation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     InvalidArgument,
+    DeadlineExceeded,
     Unauthenticated,
     PermissionDenied,
     NotFound,
@@ -259,6 +260,10 @@ errors! {
     /// or the network can cause both.
     #[error("the complete request did not arrive in time, so this attempt changed nothing; try again")]
     RequestIncomplete => Unavailable, "REQUEST_INCOMPLETE";
+    /// The client's deadline leaves too little time to begin the call. Backends pass on the rest
+    /// of their own deadline, so the request may be valid.
+    #[error("too little of the call's deadline was left to begin it, so this attempt changed nothing")]
+    DeadlineTooShort => DeadlineExceeded, "DEADLINE_TOO_SHORT";
     /// The server is shutting down.
     #[error("the server is shutting down; try another server")]
     Draining => Unavailable, "DRAINING";

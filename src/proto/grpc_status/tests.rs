@@ -83,6 +83,7 @@ examples! {
     Overloaded,
     TooManyCalls,
     RequestIncomplete,
+    DeadlineTooShort,
     Draining,
     SubscriberTooSlow,
     CertificateExpired,

@@ -123,8 +123,8 @@ async fn only_calls_reach_the_services() {
         (
             REQUIRE,
             &["-H", &token, "-H", "connect-timeout-ms: 1", "-H", JSON, "-d", OPERATION],
-            400,
-            "invalid_argument",
+            504,
+            "deadline_exceeded",
         ),
         (REQUIRE, &["-H", &token], 405, "unimplemented"),
         (stream, &["-H", &token, "-H", JSON, "-d", "{}"], 415, "unimplemented"),
