@@ -132,10 +132,10 @@ impl Server {
             write_timeout: limits.write_timeout,
             draining: CancellationToken::new(),
             inbox,
-            stops,
+            stops: stops.clone(),
         });
         let mut server = Self {
-            auth_layer: AuthLayer { access: access.clone(), call_limits, turns },
+            auth_layer: AuthLayer { access: access.clone(), call_limits, turns, stops },
             settings,
             approvals: approvals.clone(),
             services: RoutesBuilder::default(),

@@ -30,7 +30,7 @@ impl ApprovalService {
         // The call's turn ended when it waited for the placement, and so did those of all calls
         // that shared that read.
         let queue = self.turns.queue(caller.principal(), Class::Write);
-        let turn = Box::pin(queue.turn()).await;
+        let turn = Box::pin(caller.call().wait_in_queue(queue.turn())).await;
         let requirement = evaluate(caller, parsed, placement)?;
         drop(turn);
 

@@ -6,13 +6,19 @@ use std::{future::poll_fn, pin::pin, time::Duration};
 use approval_core::error::Error;
 use approval_engine::{
     auth::{Caller, permissions::CallKind},
-    turns::{Class, MAX_SMALL_BYTES, Turn, Turns},
+    background::stops::Stops,
+    turns::{Class, MAX_SMALL_BYTES, Turn, TurnQueue, Turns},
 };
 use tokio::time::{Instant, timeout};
 
-use super::{limits::CallSlot, timeout_header::COMMIT_CUTOFF_SHARE};
+use super::limits::CallSlot;
 
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The fraction of the client's deadline that a call may spend in the queue. Its handler needs the
+/// rest. Otherwise, in a long queue, each call would get its turn just in time to blame the
+/// database for a timeout.
+const QUEUE_SHARE: f64 = 0.75;
 
 /// More than any valid stop, verdict or revocation needs, even if JSON escapes its whole reason.
 const MAX_URGENT_BYTES: usize = 32 * 1024;
@@ -30,6 +36,7 @@ impl Admission {
     /// compares the request with a size in bytes.
     pub(super) async fn wait(
         turns: &Turns,
+        stops: &Stops,
         caller: &Caller,
         slot: &CallSlot,
         kind: CallKind,
@@ -44,18 +51,17 @@ impl Admission {
             CallKind::Write | CallKind::Urgent => return Ok(Self::default()),
         };
 
-        let max_wait = match deadline {
-            Some(deadline) => TURN_TIMEOUT.min(deadline.mul_f64(COMMIT_CUTOFF_SHARE)),
-            None => TURN_TIMEOUT,
-        };
         let start = Instant::now();
         let queue = turns.queue(caller.principal(), class);
         let must_queue = class == Class::Read && queue.free_turns() == 0;
         let _queued = if must_queue { Some(slot.queue_read(caller.principal())?) } else { None };
         // Boxed, so that small writes need no memory for it.
-        let turn = Box::pin(timeout(max_wait, queue.turn()));
-        let turn = turn.await.map_err(|_| Error::TimedOut)?;
+        let turn = Box::pin(wait_for_turn(&queue, stops, deadline)).await?;
         let waited = Some(start.elapsed());
+
+        // The handler may queue again.
+        let stops = stops.clone();
+        caller.call().check_database_with(move || stops.is_poll_succeeding());
 
         if matches!(class, Class::Read | Class::Start) {
             caller.call().keep_turn(turn);
@@ -74,5 +80,28 @@ impl Admission {
             handler.as_mut().poll(cx)
         })
         .await
+    }
+}
+
+/// Waits for a turn, for at most 10 s and within the client's deadline.
+///
+/// # Errors
+///
+/// [`Error::TooManyCalls`] if the principal's own calls have kept it waiting. If the server's poll
+/// fails too, a stalled database holds up those calls, so the error is [`Error::TimedOut`], which
+/// operators are alerted to.
+async fn wait_for_turn(
+    queue: &TurnQueue,
+    stops: &Stops,
+    deadline: Option<Duration>,
+) -> Result<Turn, Error> {
+    let max_wait = match deadline {
+        Some(deadline) => TURN_TIMEOUT.min(deadline.mul_f64(QUEUE_SHARE)),
+        None => TURN_TIMEOUT,
+    };
+    match timeout(max_wait, queue.turn()).await {
+        Ok(turn) => Ok(turn),
+        Err(_) if stops.is_poll_succeeding() => Err(Error::TooManyCalls),
+        Err(_) => Err(Error::TimedOut),
     }
 }

@@ -22,6 +22,7 @@ use approval_engine::{
         Access, Caller, Credentials,
         permissions::{Rpc, grants_for, refusal},
     },
+    background::stops::Stops,
     turns::Turns,
 };
 use approval_runtime::listener::Peer;
@@ -48,12 +49,14 @@ use crate::{
 
 /// The policy and credentials, and the limits. It trusts the client certificate in a
 /// request's extensions, so it must stay private to this crate.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct AuthLayer {
     /// Reread for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
     pub(crate) call_limits: CallLimits,
     pub(crate) turns: Arc<Turns>,
+    /// Their poll shows whether the database is to blame for a long queue.
+    pub(crate) stops: Stops,
 }
 
 /// A call that has passed authentication. An extension receives these:
@@ -102,11 +105,16 @@ impl AuthLayer {
             let body = bodies::receive(body, &slot).await?;
             let caller = &mut authenticated.caller;
             // A `grpc-timeout` here is the client's, not the proxy's.
-            let admission =
-                Admission::wait(&self.turns, caller, &slot, Rpc::Check.kind(), None, |bytes| {
-                    body.len() > bytes
-                })
-                .await?;
+            let admission = Admission::wait(
+                &self.turns,
+                &self.stops,
+                caller,
+                &slot,
+                Rpc::Check.kind(),
+                None,
+                |bytes| body.len() > bytes,
+            )
+            .await?;
             self.renew(caller)?;
             admission.run(respond(authenticated, head.headers, body)).await
         };
@@ -146,10 +154,11 @@ impl AuthLayer {
 
         let kind = rpc.kind();
         let deadline = timeout_header::in_headers(&head.headers);
-        let admission = Admission::wait(&self.turns, caller, slot, kind, deadline, |bytes| {
-            protocol.is_larger_than(&body, bytes)
-        })
-        .await?;
+        let admission =
+            Admission::wait(&self.turns, &self.stops, caller, slot, kind, deadline, |bytes| {
+                protocol.is_larger_than(&body, bytes)
+            })
+            .await?;
         if let Some(waited) = admission.waited {
             timeout_header::deduct(&mut head.headers, waited)?;
         }
@@ -252,7 +261,7 @@ fn bearer_token(headers: &http::HeaderMap) -> Result<Option<&str>, Error> {
 }
 
 /// A service behind authentication.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct AuthService<S> {
     layer: Arc<AuthLayer>,
     service: S,

@@ -230,6 +230,24 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn timeout_during_the_wait_for_another_turn_blames_only_a_stalled_database() {
+        for (is_responding, expected) in [(true, Error::TooManyCalls), (false, Error::TimedOut)] {
+            let call = CallState::default();
+            call.check_database_with(move || is_responding);
+            let on_timeout = OnTimeout::Cancel(call.clone());
+            let work = Box::pin(async move {
+                let _turn = call.wait_in_queue(std::future::pending()).await;
+                Ok(())
+            });
+
+            let result =
+                with_deadline(None, Duration::ZERO, CallSlot::example(), on_timeout, work).await;
+
+            assert_eq!(result, Err(expected));
+        }
+    }
+
     /// Runs a call that begins a commit after 2 s. After `duration` seconds, `end` finishes the
     /// commit, and returns whether the call has its result. Returns the time in whole seconds, too.
     async fn committing(

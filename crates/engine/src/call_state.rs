@@ -1,7 +1,7 @@
 //! How far a call has got when it times out, so that its error says truthfully what has changed.
 //! The state also holds the call's turn, and its reading of the database's clock.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use approval_core::error::Error;
 use jiff::Timestamp;
@@ -26,14 +26,36 @@ struct State {
     /// Whether an earlier step has created or joined a request.
     has_request: bool,
     is_timed_out: bool,
+    /// Whether the handler is waiting behind its own principal's calls.
+    is_queued: bool,
+    database_check: Option<DatabaseCheck>,
     turn: Option<Turn>,
     /// The database's time, and when it was recorded.
     database_time: Option<(Timestamp, Instant)>,
 }
 
+/// Returns whether the database is responding.
+struct DatabaseCheck(Box<dyn Fn() -> bool + Send>);
+
+impl fmt::Debug for DatabaseCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DatabaseCheck")
+    }
+}
+
 impl State {
+    fn is_database_stalled(&self) -> bool {
+        self.database_check.as_ref().is_some_and(|DatabaseCheck(is_responding)| !is_responding())
+    }
+
     fn timeout_error(&self) -> Error {
-        if self.has_request { Error::TimedOutAfterRequest } else { Error::TimedOut }
+        if self.has_request {
+            Error::TimedOutAfterRequest
+        } else if self.is_queued && !self.is_database_stalled() {
+            Error::TooManyCalls
+        } else {
+            Error::TimedOut
+        }
     }
 }
 
@@ -61,7 +83,7 @@ impl CallState {
     pub async fn next_turn(&self) {
         let turn = self.0.lock().turn.take();
         if let Some(turn) = turn {
-            self.keep_turn(turn.requeue().await);
+            self.keep_turn(self.wait_in_queue(turn.requeue()).await);
         }
     }
 
@@ -75,6 +97,20 @@ impl CallState {
     pub fn database_time(&self) -> Option<Timestamp> {
         let (time, recorded) = self.0.lock().database_time?;
         time.checked_add(recorded.elapsed()).ok()
+    }
+
+    /// Tells [`Self::wait_in_queue`] how to find out whether the database is responding.
+    pub fn check_database_with(&self, is_responding: impl Fn() -> bool + Send + 'static) {
+        self.0.lock().database_check = Some(DatabaseCheck(Box::new(is_responding)));
+    }
+
+    /// Waits for a further turn in a handler. A timeout meanwhile blames the database only if that
+    /// has stalled.
+    pub async fn wait_in_queue(&self, turn: impl Future<Output = Turn>) -> Turn {
+        self.0.lock().is_queued = true;
+        let turn = turn.await;
+        self.0.lock().is_queued = false;
+        turn
     }
 
     /// Records that the commit begins, so that a timeout no longer reports that nothing changed.

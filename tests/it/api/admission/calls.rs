@@ -199,18 +199,9 @@ async fn unread_responses_and_streams_hold_no_turn() {
 }
 
 #[tokio::test]
-async fn queued_call_keeps_its_deadline_and_loses_a_removed_credential() {
+async fn queued_call_loses_a_removed_credential() {
     let (Fixture { server, alice, .. }, turns) = start().await;
     let held = turns.hold(&[Read]).await;
-
-    // Over plain HTTP, because a gRPC client would enforce the deadline itself.
-    let line = format!("POST {}", Rpc::ListApprovals.path());
-    let headers = [
-        ("authorization", "Bearer alice-token-for-tests"),
-        ("content-type", "application/json"),
-        ("connect-timeout-ms", "50"),
-    ];
-    assert_eq!(raw_http::send(server.address, &line, &headers, "{}").await.status, 503);
 
     let mut list = pin!(alice.list(ListApprovalsRequest::default()));
     turns.assert_waits("the list", &mut list).await;

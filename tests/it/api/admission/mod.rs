@@ -15,6 +15,7 @@ mod pages;
 mod queued;
 mod queued_reads;
 mod starts;
+mod timeouts;
 
 const CLASSES: [Class; 5] =
     [Class::Read, Class::Write, Class::Start, Class::Stream, Class::Emergency];

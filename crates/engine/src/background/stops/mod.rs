@@ -50,6 +50,9 @@ const MAX_CONCURRENT_SWEEPS: usize = 4;
 /// second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The database counts as stalled if no poll has succeeded for this long.
+const MAX_POLL_AGE: Duration = Duration::from_secs(3);
+
 /// The age of the cache after which calls wait for a refresh.
 const MAX_FRESH_AGE: Duration = Duration::from_secs(1);
 
@@ -75,6 +78,8 @@ pub struct Stops {
     waited: Arc<Mutex<Option<Duration>>>,
     /// Held during [`Self::read_shared`].
     shared_read: Arc<Mutex<()>>,
+    /// The uptime after the latest poll. `None` if that poll failed.
+    last_poll: Arc<parking_lot::Mutex<Option<Duration>>>,
     pub refusal_log: RefusalLog,
 }
 
@@ -122,6 +127,7 @@ impl Stops {
             max_staleness,
             waited: Arc::default(),
             shared_read: Arc::default(),
+            last_poll: Arc::default(),
             refusal_log: RefusalLog::default(),
         }
     }
@@ -146,6 +152,12 @@ impl Stops {
             Some(age) if age <= self.max_staleness => Ok(cache.active.clone()),
             _ => Err(Error::StoreUnavailable),
         }
+    }
+
+    /// Whether the database, with its synchronous standby, answers this server's poll. The poll
+    /// never waits behind a caller's reads.
+    pub fn is_poll_succeeding(&self) -> bool {
+        age(*self.last_poll.lock()).is_some_and(|age| age <= MAX_POLL_AGE)
     }
 
     fn is_fresh(&self) -> bool {
@@ -262,7 +274,9 @@ impl Stops {
             while tasks.try_join_next().is_some() {}
             sweeping.retain(|_, task| !task.is_finished());
             // Reads work without the standby, so they alone don't show that an outage is over.
-            match self.read().and_then(|()| self.store.check_standby()).await {
+            let polled = self.read().and_then(|()| self.store.check_standby()).await;
+            *self.last_poll.lock() = if polled.is_ok() { uptime() } else { None };
+            match polled {
                 Ok(()) => {
                     CONNECTION_OUTAGE.record_success();
                     let people = access.borrow().policy().people().clone();
