@@ -44,12 +44,15 @@ COMMENT ON COLUMN stops.is_swept IS
 COMMENT ON COLUMN stops.is_merged IS
     'A moved workspace takes along the active stops that it would otherwise escape. '
     'True if there were too many, so that this one stop for everybody replaces them';
-CREATE INDEX stops_recent_idx ON stops (namespace, stop_time);
-COMMENT ON INDEX stops_recent_idx IS
-    'Finds the stops since a call''s first attempt, which can forbid replaying its answer';
-CREATE INDEX stops_effective_idx ON stops (namespace)
+CREATE INDEX stops_resumed_idx ON stops (namespace, lower(workspace_id), stop_time)
+    WHERE resume_time IS NOT NULL;
+COMMENT ON INDEX stops_resumed_idx IS
+    'Finds a workspace''s resumed stops since a call''s first attempt, which can forbid replaying '
+    'its answer. Behind a proxy, a stop ignores the case of its workspace';
+CREATE INDEX stops_effective_idx ON stops (namespace, stop_time, id)
     WHERE resume_time IS NULL OR NOT is_swept;
-COMMENT ON INDEX stops_effective_idx IS 'Finds the few stops that matter';
+COMMENT ON INDEX stops_effective_idx IS
+    'Finds the few stops that matter, in the order of their list';
 CREATE INDEX stops_aliases_idx ON stops USING gin (aliases)
     WHERE resume_time IS NULL OR NOT is_swept;
 COMMENT ON INDEX stops_aliases_idx IS 'Finds the stops that a new alias extends';

@@ -3,16 +3,19 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{names::Namespace, proto, selector::Selector};
-use approval_core::error::Error;
+use approval_core::{approval::stop::Stop, error::Error};
 use approval_engine::auth::{Caller, ReadScope, permissions::Rpc};
 use approval_policy::{Binding, Role};
-use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
+use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection, stops::list::Reasons};
 
 use super::{ApprovalService, scope::selection, stop::visibility::StopVisibility};
 use crate::proto::{convert, fields::FieldParser};
 
 /// `ListStops` has the others.
 const MAX_STOPS: usize = 10;
+
+/// How many stops are in memory during the search for those that concern the caller.
+const STOPS_PER_READ: usize = 500;
 
 impl ApprovalService {
     pub(super) async fn status(
@@ -49,38 +52,64 @@ impl ApprovalService {
         Ok(status)
     }
 
-    /// The stops that refuse the caller's requests, and the others that it may list.
+    /// The oldest stops that refuse the caller's requests, or that it may list. It returns one more
+    /// than [`MAX_STOPS`], if there are so many.
     async fn stops_for(
         &self,
         caller: &Caller,
         namespace: &Namespace,
     ) -> Result<Vec<proto::Stop>, Error> {
-        let reader = caller.calling(Rpc::ListStops);
-        let requester = caller.calling(Rpc::RequireApproval);
         let store = self.store.of(caller);
-        let stops = store.active_stops_in(namespace).await?;
-        let as_reader = StopVisibility::read(&store, &reader, namespace, &stops).await?;
-        let as_requester =
-            StopVisibility::read_overlaps(&store, &requester, namespace, &stops).await?;
-
-        let actor = caller.actor();
         let mut views = Vec::new();
-        for stop in &stops {
-            // A refused call reveals the principal and the reason too, but not the alias.
-            if as_requester.overlaps(stop)
-                && stop.applies_to(&actor, None, caller.policy().people())
-            {
-                let view = as_reader.view(stop).unwrap_or_else(|| proto::Stop {
-                    stopped_by_alias: String::new(),
-                    ..convert::stop(stop)
-                });
-                views.push(proto::Stop { reason: stop.reason.to_string(), ..view });
-            } else {
-                views.extend(as_reader.view(stop));
+        let mut after = None;
+        loop {
+            let page =
+                store.page_of_stops(namespace, after, STOPS_PER_READ, Reasons::Omitted).await?;
+            let limit = MAX_STOPS + 1 - views.len();
+            views.extend(view_stops(&store, caller, namespace, &page, limit).await?);
+
+            if views.len() > MAX_STOPS || page.len() < STOPS_PER_READ {
+                return Ok(views);
             }
+            after = page.last().map(|stop| (stop.stop_time, stop.id));
         }
-        Ok(views)
     }
+}
+
+/// The first `limit` stops of a page that concern the caller. Only their reasons are read.
+async fn view_stops(
+    store: &Store,
+    caller: &Caller,
+    namespace: &Namespace,
+    page: &[Stop],
+    limit: usize,
+) -> Result<Vec<proto::Stop>, Error> {
+    let reader = caller.calling(Rpc::ListStops);
+    let requester = caller.calling(Rpc::RequireApproval);
+    let as_reader = StopVisibility::read(store, &reader, namespace, page).await?;
+    let as_requester = StopVisibility::read_overlaps(store, &requester, namespace, page).await?;
+
+    let actor = caller.actor();
+    let refuses_caller = |stop: &Stop| {
+        as_requester.overlaps(stop) && stop.applies_to(&actor, None, caller.policy().people())
+    };
+    let shown = page.iter().filter(|stop| as_reader.overlaps(stop) || refuses_caller(stop));
+    let ids: Vec<_> = shown.take(limit).map(|stop| stop.id).collect();
+
+    let mut views = Vec::new();
+    for stop in &store.stops_by_id(namespace, &ids).await? {
+        // A refused call reveals the principal and the reason too, but not the alias.
+        if refuses_caller(stop) {
+            let view = as_reader.view(stop).unwrap_or_else(|| proto::Stop {
+                stopped_by_alias: String::new(),
+                ..convert::stop(stop)
+            });
+            views.push(proto::Stop { reason: stop.reason.to_string(), ..view });
+        } else {
+            views.extend(as_reader.view(stop));
+        }
+    }
+    Ok(views)
 }
 
 fn role_binding(binding: &Binding) -> proto::RoleBinding {

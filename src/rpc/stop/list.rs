@@ -5,6 +5,7 @@ use std::{mem, sync::Arc};
 use approval_api::{names::Namespace, proto};
 use approval_core::error::Error;
 use approval_engine::auth::Caller;
+use approval_store::stops::list::Reasons;
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -63,7 +64,8 @@ impl ApprovalService {
         let store = self.store.of(caller);
         let mut visible = Vec::new();
         loop {
-            let stops = store.page_of_stops(namespace, after, STOPS_PER_READ).await?;
+            let stops =
+                store.page_of_stops(namespace, after, STOPS_PER_READ, Reasons::Complete).await?;
             let visibility = StopVisibility::read(&store, caller, namespace, &stops).await?;
             for stop in &stops {
                 after = Some((stop.stop_time, stop.id));

@@ -145,8 +145,7 @@ impl ApprovalService {
         let scope = caller.scope_for(Rpc::Resume, namespace).ok_or(Error::RoleMissing)?;
 
         let store = self.store.of(caller);
-        let stop = &store.stop_by_id(namespace, id).await?.ok_or(Error::StopNotFound)?;
-        let stops = store.active_stops_in(namespace).await?;
+        let stop = &store.stops_by_id(namespace, &[id]).await?.pop().ok_or(Error::StopNotFound)?;
         self.check_scope(caller, Rpc::Resume, stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
@@ -154,7 +153,9 @@ impl ApprovalService {
 
         let actor = caller.actor();
         let resumer = caller.may_approve().then_some(&actor);
-        stop.check_resumer(resumer, &stops, caller.policy().people())?;
+        // This spares a barred person the login. The other stops are read only under the lock, so
+        // that a queued call holds none of them.
+        stop.check_resumer(resumer, &[], caller.policy().people())?;
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
@@ -208,12 +209,21 @@ impl ApprovalService {
         approval: &Approval,
     ) -> Result<Option<proto::Stop>, Error> {
         let Some(CancelCause::Stop(id)) = approval.cancellation() else { return Ok(None) };
-        let namespace = &approval.request.namespace;
-        let store = self.store.of(caller);
-        let Some(stop) = store.stop_by_id(namespace, id).await? else { return Ok(None) };
+        Ok(self.stops_by_id(caller, &approval.request.namespace, &[id]).await?.pop())
+    }
+
+    /// The stops with these ids, as far as the caller may see them, even if they have been resumed.
+    pub async fn stops_by_id(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        ids: &[Uuid],
+    ) -> Result<Vec<proto::Stop>, Error> {
         let caller = caller.calling(Rpc::ListStops);
-        let visibility = StopVisibility::read(&store, &caller, namespace, &[&stop]).await?;
-        Ok(visibility.view(&stop))
+        let store = self.store.of(&caller);
+        let stops = store.stops_by_id(namespace, ids).await?;
+        let visibility = StopVisibility::read(&store, &caller, namespace, &stops).await?;
+        Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
     }
 
     /// Whether a caller may create or resume a stop. A namespace-wide stop requires a role in all

@@ -68,7 +68,8 @@ impl Stop {
     }
 
     /// Checks that a person may resume it, beyond their role. `active` are the active stops of its
-    /// namespace. `resumer` is `None` if their token lacks its alias, so they could be anyone.
+    /// namespace: at least a restore's, and for a merged stop also all that name a requester.
+    /// `resumer` is `None` if their token lacks its alias, so they could be anyone.
     ///
     /// # Errors
     ///

@@ -128,7 +128,7 @@ pub struct BatchReads {
 }
 
 /// Every statement that this module can send.
-pub(super) fn statements() -> [&'static str; 14] {
+pub(super) fn statements() -> [&'static str; 15] {
     [
         &locks::LOCK,
         &related::LOCK,
@@ -141,6 +141,7 @@ pub(super) fn statements() -> [&'static str; 14] {
         log::HEADS_AND_TIME,
         budgets::USAGES,
         stops::OF_CALLS,
+        stops::OF_APPROVALS,
         stops::SINCE,
         removed_passkeys::REMOVED,
         &approvals::READ,
@@ -259,8 +260,11 @@ impl FirstReads {
             approvals::find(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
             series.read_for_approvals(tx, &approvals),
         )?;
-        for (job, stop) in call_stops.into_iter().chain(retry_stops) {
+        for (job, stop) in call_stops.into_iter().chain(retry_stops.stops) {
             inputs_of(&mut inputs, job)?.stops.push(stop);
+        }
+        for job in retry_stops.incomplete {
+            inputs_of(&mut inputs, job)?.replay_cutoff = Some(Timestamp::MAX);
         }
         for inputs in inputs.values_mut() {
             let denial = denial_of_named(inputs).and_then(|key| denials.get(&key));

@@ -46,8 +46,9 @@ LEFT JOIN LATERAL (
     WHERE NOT k.is_known AND (s.resume_time IS NULL OR NOT s.is_swept)
 ) AS c ON true
 LEFT JOIN LATERAL (
-    SELECT s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
-        s.stopped_by_alias, s.stop_time, s.resume_time, s.is_swept, s.is_merged
+    SELECT ",
+    stop_row!(),
+    "
     FROM approval_authority.stops AS s WHERE s.namespace = c.namespace AND s.id = c.stop_id OFFSET 0
 ) AS s ON true
 ORDER BY s.stop_time"

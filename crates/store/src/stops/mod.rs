@@ -13,10 +13,13 @@ use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
-pub(crate) use self::covering::{OF_CALLS, SINCE, of_approvals, of_calls, of_retries};
+pub(crate) use self::{
+    covering::{OF_APPROVALS, OF_CALLS, SINCE, of_approvals, of_calls, of_retries},
+    for_tree_changes::for_tree_changes,
+};
 use super::{
     Lease, Store, StoreError,
-    client::rows::{Columns, sql_limit},
+    client::rows::Columns,
     log::append::LockedLog,
     removed_passkeys,
 };
@@ -25,19 +28,64 @@ use super::{
 /// sort all approvals of the namespace.
 const MAX_SCANNED_PAGES: usize = 20;
 
+/// The length to which reasons are cut where a server may read any number of them.
+const CUT_REASON_CHARS: i32 = 200;
+
+/// The select list that [`stop`] decodes, from the row `s`.
 macro_rules! stop {
     () => {
-        "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
+        stop!("s.reason")
+    };
+    ($reason:expr) => {
+        concat!(
+            "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, ",
+            $reason,
+            " AS reason, s.stopped_by,
     s.stopped_by_alias, s.stop_time, s.resume_time IS NOT NULL AS is_resumed, s.is_merged,
     ARRAY(
         SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)
     ) AS users"
+        )
     };
 }
 
-// They use the macro, so they come after it.
+/// A reason can take 8 KB, and most rules don't need it. The permanent stop and a restore's stop
+/// keep their reasons, because those rules quote them in errors.
+macro_rules! stop_without_reason {
+    () => {
+        stop!(
+            "CASE WHEN s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff' OR s.stopped_by LIKE 'database:%'
+        THEN s.reason ELSE '' END"
+        )
+    };
+}
+
+/// `$max_chars` names the parameter with the reason's maximum length, including the ellipsis.
+macro_rules! stop_with_cut_reason {
+    ($max_chars:literal) => {
+        stop!(concat!(
+            "CASE WHEN char_length(s.reason) > ",
+            $max_chars,
+            "::integer THEN left(s.reason, ",
+            $max_chars,
+            "::integer - 1) || '…' ELSE s.reason END"
+        ))
+    };
+}
+
+/// The columns that a subquery must select for the macros above.
+macro_rules! stop_row {
+    () => {
+        "s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
+        s.stopped_by_alias, s.stop_time, s.resume_time, s.is_swept, s.is_merged"
+    };
+}
+
+// They use the macros, so they come after them.
 pub mod changes;
 mod covering;
+mod for_tree_changes;
+pub mod list;
 pub mod restore;
 
 /// When the newest approval was requested, or the newest budget use was allowed. A stop must not be
@@ -80,44 +128,16 @@ WHERE newest.create_time BETWEEN 'epoch' AND '9999-01-01'";
 pub(crate) const ALL: &str =
     concat!("SELECT /* all_stops() */ ", stop!(), " FROM approval_authority.stops AS s");
 
-const ACTIVE: &str = concat!(
+/// The active stops that can keep somebody from resuming a stop: the schema owner's, and with `$2`
+/// all that name a requester.
+const BEFORE_RESUME: &str = concat!(
     "\
-SELECT /* active_stops_in() */ ",
-    stop!(),
-    " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND s.resume_time IS NULL ORDER BY s.stop_time"
-);
-
-const BY_ID: &str = concat!(
-    "\
-SELECT /* stop_by_id() */ ",
-    stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.id = $2"
-);
-
-/// The active stops after a position.
-const PAGE: &str = concat!(
-    "\
-SELECT /* page_of_stops() */ ",
-    stop!(),
+SELECT /* stops_before_resume() */ ",
+    stop_without_reason!(),
     " FROM approval_authority.stops AS s
 WHERE s.namespace = $1 AND s.resume_time IS NULL
-    AND (s.stop_time, s.id) > (coalesce($2::timestamptz, '-infinity'), $3::uuid)
-ORDER BY s.stop_time, s.id LIMIT $4"
-);
-
-const EFFECTIVE_OR_RECENT: &str = concat!(
-    "\
-SELECT /* effective_or_recent_stops() */ ",
-    stop!(),
-    " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND (s.resume_time IS NULL OR NOT s.is_swept)
-UNION ALL
-SELECT ",
-    stop!(),
-    " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND s.resume_time IS NOT NULL AND s.is_swept AND s.stop_time >= $2
-ORDER BY stop_time"
+    AND (s.stopped_by LIKE 'database:%' OR $2::boolean AND s.requester IS NOT NULL)
+ORDER BY s.stop_time"
 );
 
 /// An active stop by the same approver for the same reason, or the permanent one.
@@ -177,37 +197,6 @@ UPDATE /* mark_stop_swept() */ approval_authority.stops SET is_swept = true
 WHERE namespace = $1 AND id = $2 AND NOT is_swept";
 
 impl Store {
-    /// The stops of a namespace that have not been resumed, oldest first.
-    pub async fn active_stops_in(&self, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
-        active_in(&self.reading_connection().await?, namespace).await
-    }
-
-    /// A stop, even if it has been resumed.
-    pub async fn stop_by_id(
-        &self,
-        namespace: &Namespace,
-        id: Uuid,
-    ) -> Result<Option<Stop>, StoreError> {
-        let rows =
-            self.reading_connection().await?.rows(BY_ID, &[&namespace.as_str(), &id]).await?;
-        rows.first().map(|row| stop(&Columns::of(row))).transpose()
-    }
-
-    /// At most `limit` active stops, in order of time and id, after the stop with this time and id.
-    pub async fn page_of_stops(
-        &self,
-        namespace: &Namespace,
-        after: Option<(Timestamp, Uuid)>,
-        limit: usize,
-    ) -> Result<Vec<Stop>, StoreError> {
-        let (time, id) = after.unzip();
-        let lease = self.reading_connection().await?;
-        let rows = lease
-            .rows(PAGE, &[&namespace.as_str(), &time, &id.unwrap_or_default(), &sql_limit(limit)])
-            .await?;
-        rows.iter().map(|row| stop(&Columns::of(row))).collect()
-    }
-
     /// The active stops of all namespaces, oldest first.
     pub async fn active_stops(&self) -> Result<Vec<Stop>, StoreError> {
         let (all, _) = self.read_stop_changes(None, &Default::default()).await?;
@@ -268,7 +257,7 @@ impl Store {
 
     /// Like [`Self::resume`], but calls `permit` once it holds the log's lock, and keeps the result
     /// until the commit has ended. `permit` gets the stop's workspace with its ancestors, and the
-    /// active stops of the namespace.
+    /// active stops that [`Stop::check_resumer`] depends on.
     ///
     /// # Errors
     ///
@@ -293,9 +282,13 @@ impl Store {
             return Err(Error::Unauthenticated);
         }
 
-        let paths =
-            crate::workspaces::paths_in_order(tx, &[(&stop.namespace, &stop.workspace_id)]).await?;
-        let active = active_in(tx, &stop.namespace).await?;
+        let workspace = [(&stop.namespace, &stop.workspace_id)];
+        let parameters: [&(dyn ToSql + Sync); 2] = [&stop.namespace.as_str(), &stop.is_merged];
+        let (paths, active) = tokio::try_join!(
+            biased;
+            crate::workspaces::paths_in_order(tx, &workspace),
+            read_stops(tx, BEFORE_RESUME, &parameters),
+        )?;
         let _permit = match permit(&paths.concat(), &active) {
             Ok(permit) => permit,
             Err(refusal) => {
@@ -404,8 +397,13 @@ impl Store {
     }
 }
 
-async fn active_in(on: &Lease, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
-    let rows = on.rows(ACTIVE, &[&namespace.as_str()]).await?;
+/// Runs a statement whose rows are stops.
+async fn read_stops(
+    on: &Lease,
+    statement: &str,
+    parameters: &[&(dyn ToSql + Sync)],
+) -> Result<Vec<Stop>, StoreError> {
+    let rows = on.rows(statement, parameters).await?;
     rows.iter().map(|row| stop(&Columns::of(row))).collect()
 }
 
@@ -425,16 +423,6 @@ pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
     ];
     tx.rows(INSERT, &parameters).await?;
     Ok(())
-}
-
-/// The stops of a namespace that are not over, or that began at `since` or later.
-pub(super) async fn effective_or_recent(
-    on: &Lease,
-    namespace: &Namespace,
-    since: Timestamp,
-) -> Result<Vec<Stop>, StoreError> {
-    let rows = on.rows(EFFECTIVE_OR_RECENT, &[&namespace.as_str(), &since]).await?;
-    rows.iter().map(|row| stop(&Columns::of(row))).collect()
 }
 
 pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {

@@ -11,9 +11,8 @@ use std::{
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
     approval::{
-        ApprovalKey, Entry, EventKind, NewEntry, PartialApproval,
+        ApprovalKey, Entry, EventKind, NewEntry,
         batch::{Changes, Snapshot, Step, apply_steps},
-        gate::REPLAY_WINDOW,
         people::People,
         stop::Stop,
         tree::{Change, Node, NodeUpdate, Plan},
@@ -67,7 +66,6 @@ pub struct TreeTransaction<'a> {
     store: &'a Store,
     log: LockedLog<'a>,
     reads: TreeReads,
-    stops: Vec<Arc<Stop>>,
     /// The nodes that are not written yet, each with the revision of its event.
     unwritten_nodes: BTreeMap<WorkspaceId, (Node, i64)>,
     unwritten_events: Vec<(Namespace, NewEntry)>,
@@ -88,12 +86,7 @@ impl Store {
     ) -> Result<TreeTransaction<'a>, StoreError> {
         for _ in 0..MAX_ATTEMPTS {
             let log = self.lock_log(namespace, lock_mode).await?;
-            let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
-            let (stops, reads) = tokio::try_join!(
-                biased;
-                stops::effective_or_recent(&log.tx, namespace, since),
-                reads::read(&log, changes),
-            )?;
+            let reads = reads::read(&log, changes).await?;
             let open: Vec<Uuid> = reads.open.values().flatten().copied().collect();
             if let Some(blocked) = locks::lock_ids(&log.tx, namespace, &open).await? {
                 log.tx.rollback().await?;
@@ -107,7 +100,6 @@ impl Store {
                 store: self,
                 log,
                 reads,
-                stops: stops.into_iter().map(Arc::new).collect(),
                 unwritten_nodes: BTreeMap::new(),
                 unwritten_events: Vec::new(),
                 event_kinds: Vec::new(),
@@ -134,7 +126,7 @@ impl TreeTransaction<'_> {
         change: &Change,
         is_permitted: &dyn Fn(&[WorkspaceId]) -> bool,
     ) -> Result<Plan, Error> {
-        self.reads.tree.plan(change, &self.stops, is_permitted, self.log.now)
+        self.reads.tree.plan(change, &self.reads.stops, is_permitted, self.log.now)
     }
 
     /// Applies the plan for a workspace, and returns its new node.
@@ -207,24 +199,21 @@ impl TreeTransaction<'_> {
         // The transaction has locked them already, so none is skipped.
         let approvals = locks::lock_approvals(tx, keys, limit).await?.approvals;
         let mut series = KnownSeries::default();
-        series.read_for_approvals(tx, &approvals).await?;
+        let open: Vec<_> = approvals.values().collect();
+        // The stops follow the stored tree, so all earlier changes must have been written.
+        let (stops, ()) = tokio::try_join!(
+            biased;
+            stops::of_approvals(tx, &open),
+            series.read_for_approvals(tx, &approvals),
+        )?;
         Ok(Snapshot {
             series: series.by_key,
-            stops: approvals.values().map(|open| (open.key(), self.stops_of(open))).collect(),
+            stops,
             removed_passkeys: BTreeSet::new(),
             lifted_denials: Default::default(),
             now: self.log.now,
             approvals,
         })
-    }
-
-    fn stops_of(&self, approval: &PartialApproval) -> Vec<Arc<Stop>> {
-        let path = self.reads.tree.path(&approval.request.operation.workspace_id);
-        self.stops
-            .iter()
-            .filter(|stop| stop.is_everywhere() || path.contains(&stop.workspace_id))
-            .cloned()
-            .collect()
     }
 
     async fn update(&mut self, update: NodeUpdate) -> Result<(), StoreError> {
@@ -245,7 +234,7 @@ impl TreeTransaction<'_> {
     async fn add_stop(&mut self, stop: Stop) -> Result<(), StoreError> {
         stops::insert(&self.log.tx, &stop).await?;
         self.unwritten_events.push((self.log.namespace.clone(), Entry::Stop(stop.event())));
-        self.stops.push(Arc::new(stop));
+        self.reads.stops.push(Arc::new(stop));
         Ok(())
     }
 

@@ -1,9 +1,16 @@
 //! Reads the inputs of some tree changes, with the same few statements for all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use approval_api::names::WorkspaceId;
-use approval_core::approval::tree::{Change, ChangeKind, Node, Tree};
+use approval_core::approval::{
+    gate::REPLAY_WINDOW,
+    stop::Stop,
+    tree::{Change, ChangeKind, Node, Tree},
+};
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
@@ -11,6 +18,7 @@ use crate::{
     StoreError,
     client::rows::{Columns, sql_limit},
     log::append::LockedLog,
+    stops,
     workspaces::{self, texts},
 };
 
@@ -44,6 +52,8 @@ pub(super) struct TreeReads {
     /// The part that [`Tree::plan`] needs. It stays sufficient from one change to the next, because
     /// a subtree gains only workspaces that were read for an earlier change.
     pub(super) tree: Tree,
+    /// The stops that [`Tree::plan`] needs.
+    pub(super) stops: Vec<Arc<Stop>>,
     /// The open approvals of the subtrees.
     pub(super) open: BTreeMap<WorkspaceId, Vec<Uuid>>,
 }
@@ -54,7 +64,15 @@ pub(super) async fn read(
     changes: &[&Change],
 ) -> Result<TreeReads, StoreError> {
     let mut tree = Tree::default();
-    add_nodes(log, &ancestors(log, changes).await?, &mut tree).await?;
+    let on_paths = with_ancestors(log, named_workspaces(changes)).await?;
+    let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
+    let (stops, ()) = tokio::try_join!(
+        biased;
+        stops::for_tree_changes(&log.tx, log.namespace, &on_paths, since),
+        add_nodes(log, &on_paths, &mut tree),
+    )?;
+    let stops = stops.into_iter().map(Arc::new).collect();
+
     let mut change_count = changes.len();
     loop {
         let is_shared = change_count > 1;
@@ -72,7 +90,7 @@ pub(super) async fn read(
         if subtrees.len() < max_workspaces && open_count < max_approvals {
             subtrees.retain(|id| !tree.0.contains_key(id));
             add_nodes(log, &subtrees, &mut tree).await?;
-            return Ok(TreeReads { change_count, tree, open });
+            return Ok(TreeReads { change_count, tree, stops, open });
         }
         change_count = change_count.div_ceil(4);
     }
@@ -85,21 +103,27 @@ fn subtree_roots(tree: &Tree, changes: &[&Change]) -> (Vec<WorkspaceId>, Vec<Wor
     roots.into_iter().partition(|id| tree.0.contains_key(id))
 }
 
-/// The registered workspaces that the changes name, and their ancestors.
-async fn ancestors(
-    log: &LockedLog<'_>,
-    changes: &[&Change],
-) -> Result<Vec<WorkspaceId>, StoreError> {
+/// The changed workspaces and their new parents.
+fn named_workspaces(changes: &[&Change]) -> BTreeSet<WorkspaceId> {
     let mut named = BTreeSet::new();
     for change in changes {
-        named.insert((log.namespace, &change.id));
+        named.insert(change.id.clone());
         if let ChangeKind::Put { parent_id: Some(parent), .. } = &change.kind {
-            named.insert((log.namespace, parent));
+            named.insert(parent.clone());
         }
     }
-    let placements = workspaces::placements(&log.tx, &Vec::from_iter(named)).await?;
-    let ids: BTreeSet<_> = placements.into_iter().flat_map(|placement| placement.path).collect();
-    Ok(Vec::from_iter(ids))
+    named
+}
+
+/// Keeps the unregistered workspaces too, because they can have stops.
+async fn with_ancestors(
+    log: &LockedLog<'_>,
+    mut ids: BTreeSet<WorkspaceId>,
+) -> Result<Vec<WorkspaceId>, StoreError> {
+    let keys: Vec<_> = ids.iter().map(|id| (log.namespace, id)).collect();
+    let placements = workspaces::placements(&log.tx, &keys).await?;
+    ids.extend(placements.into_iter().flat_map(|placement| placement.path));
+    Ok(ids.into_iter().collect())
 }
 
 async fn add_nodes(

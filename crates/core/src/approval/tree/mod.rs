@@ -120,8 +120,9 @@ impl Tree {
     }
 
     /// Decides a change. The tree must have the ancestors of the workspace and of its new parent,
-    /// and its subtree [if needed](Self::needs_subtree). `stops` are the namespace's active stops,
-    /// and those that began within the [replay window](super::gate::REPLAY_WINDOW).
+    /// and its subtree [if needed](Self::needs_subtree). `stops` must have the permanent stop, if
+    /// there is one. For the workspace and each of its ancestors, they must also have the active
+    /// stops, and the latest resumed stop within the [replay window](super::gate::REPLAY_WINDOW).
     ///
     /// `is_permitted` says whether the actor is an admin of the first workspace of a path. For an
     /// empty path, it says whether they are an admin of all workspaces.

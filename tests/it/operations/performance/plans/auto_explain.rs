@@ -57,6 +57,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "alias_users",
     "delete_alias_users",
     "all_stops",
+    "active_stops_in",
     "replace_stop",
     "redate_stops",
     "cancel_remaining",
