@@ -89,7 +89,7 @@ func (g *Gate) ReportResult(ctx context.Context, request *pb.ReportResultRequest
 
 // Stop blocks all matching operations until Resume, and cancels their open approvals. The caller
 // must approve all actions there. Show the response's Warning to the user. After LOG_LOCKED, the
-// stop may still take effect.
+// stop may still take effect. After TOO_MANY_STOPS, resume some stops or stop a larger scope.
 func (g *Gate) Stop(ctx context.Context, request *pb.StopRequest) (*pb.StopResponse, error) {
 	response := &pb.StopResponse{}
 	if err := g.Call(ctx, request, response); err != nil {

@@ -290,6 +290,7 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown
         | ErrorReason::NoRoutes
+        | ErrorReason::TooManyStops
         | ErrorReason::WorkspaceDeleted
         | ErrorReason::GroupRequired
         | ErrorReason::AlreadyCounted => (Exit::Refused, ""),

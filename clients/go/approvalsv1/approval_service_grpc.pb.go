@@ -256,9 +256,18 @@ type ApprovalServiceClient interface {
 	// approval, until Resume is called. RequireApproval fails for them with
 	// FAILED_PRECONDITION / STOPPED, and their open approvals are cancelled.
 	//
+	// A principal can have 1,000 active stops in a namespace. At that limit, it
+	// can still repeat one of them, and stop every requester in the namespace or
+	// in a workspace that its role names. If it already has such a stop there, the
+	// call returns that stop, whatever its reason.
+	//
 	// PERMISSION_DENIED / NOT_AN_APPROVER: the caller must be an approver for all
 	//
 	//	actions in the workspace, or in all workspaces to stop the namespace.
+	//
+	// FAILED_PRECONDITION / TOO_MANY_STOPS: the caller is at the limit. Do not
+	//
+	//	retry: resume some stops, or stop a larger scope.
 	//
 	// UNAVAILABLE / LOG_LOCKED: the server keeps trying, so the stop may yet take
 	//
@@ -658,9 +667,18 @@ type ApprovalServiceServer interface {
 	// approval, until Resume is called. RequireApproval fails for them with
 	// FAILED_PRECONDITION / STOPPED, and their open approvals are cancelled.
 	//
+	// A principal can have 1,000 active stops in a namespace. At that limit, it
+	// can still repeat one of them, and stop every requester in the namespace or
+	// in a workspace that its role names. If it already has such a stop there, the
+	// call returns that stop, whatever its reason.
+	//
 	// PERMISSION_DENIED / NOT_AN_APPROVER: the caller must be an approver for all
 	//
 	//	actions in the workspace, or in all workspaces to stop the namespace.
+	//
+	// FAILED_PRECONDITION / TOO_MANY_STOPS: the caller is at the limit. Do not
+	//
+	//	retry: resume some stops, or stop a larger scope.
 	//
 	// UNAVAILABLE / LOG_LOCKED: the server keeps trying, so the stop may yet take
 	//

@@ -70,7 +70,8 @@ const (
 	ErrorReason_ERROR_REASON_TOO_MANY_PENDING ErrorReason = 18
 	// The policy refuses actions that it does not list.
 	ErrorReason_ERROR_REASON_ACTION_UNKNOWN ErrorReason = 19
-	// A stop blocks the operation; the message says who stopped it, and why.
+	// A stop blocks the operation; the message says who stopped it, and why. A
+	// reason of more than 200 characters may be cut; ListStops has all of it.
 	ErrorReason_ERROR_REASON_STOPPED ErrorReason = 20
 	// A stop refuses the retry of an execution that was allowed before it. The
 	// operation may have run.
@@ -147,6 +148,12 @@ const (
 	ErrorReason_ERROR_REASON_REQUEST_INCOMPLETE ErrorReason = 50
 	// The policy has no routes or tools, so it cannot decide a proxy's request.
 	ErrorReason_ERROR_REASON_NO_ROUTES ErrorReason = 51
+	// Less than 5 ms of the call's deadline were left. Nothing was changed; retry
+	// with a new deadline.
+	ErrorReason_ERROR_REASON_DEADLINE_TOO_SHORT ErrorReason = 52
+	// The caller has too many active stops in the namespace; metadata "limit".
+	// Resume some, or stop a larger scope.
+	ErrorReason_ERROR_REASON_TOO_MANY_STOPS ErrorReason = 53
 )
 
 // Enum value maps for ErrorReason.
@@ -204,6 +211,8 @@ var (
 		49: "ERROR_REASON_NOT_THE_REQUESTER",
 		50: "ERROR_REASON_REQUEST_INCOMPLETE",
 		51: "ERROR_REASON_NO_ROUTES",
+		52: "ERROR_REASON_DEADLINE_TOO_SHORT",
+		53: "ERROR_REASON_TOO_MANY_STOPS",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":             0,
@@ -258,6 +267,8 @@ var (
 		"ERROR_REASON_NOT_THE_REQUESTER":       49,
 		"ERROR_REASON_REQUEST_INCOMPLETE":      50,
 		"ERROR_REASON_NO_ROUTES":               51,
+		"ERROR_REASON_DEADLINE_TOO_SHORT":      52,
+		"ERROR_REASON_TOO_MANY_STOPS":          53,
 	}
 )
 
@@ -292,7 +303,7 @@ var File_approvals_v1_errors_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\xd7\r\n" +
+	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\x9d\x0e\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_FIELD_INVALID\x10\x01\x12 \n" +
@@ -346,7 +357,9 @@ const file_approvals_v1_errors_proto_rawDesc = "" +
 	"$ERROR_REASON_ISSUER_KEYS_UNAVAILABLE\x100\x12\"\n" +
 	"\x1eERROR_REASON_NOT_THE_REQUESTER\x101\x12#\n" +
 	"\x1fERROR_REASON_REQUEST_INCOMPLETE\x102\x12\x1a\n" +
-	"\x16ERROR_REASON_NO_ROUTES\x103B%\n" +
+	"\x16ERROR_REASON_NO_ROUTES\x103\x12#\n" +
+	"\x1fERROR_REASON_DEADLINE_TOO_SHORT\x104\x12\x1f\n" +
+	"\x1bERROR_REASON_TOO_MANY_STOPS\x105B%\n" +
 	"\x14approvalauthority.v1B\vErrorsProtoP\x01b\x06proto3"
 
 var (

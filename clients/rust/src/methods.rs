@@ -110,8 +110,9 @@ impl Gate {
     ///
     /// # Errors
     ///
-    /// `NOT_AN_APPROVER` unless the caller approves all actions there. After `LOG_LOCKED`, the stop
-    /// may still take effect.
+    /// `NOT_AN_APPROVER` unless the caller approves all actions there, and `TOO_MANY_STOPS` if it
+    /// must resume some stops or stop a larger scope. After `LOG_LOCKED`, the stop may still take
+    /// effect.
     pub async fn stop(&self, request: proto::StopRequest) -> Result<proto::StopResponse, Error> {
         self.call(request, rpc!(ApprovalServiceClient::stop)).await
     }

@@ -306,7 +306,8 @@ export class Gate {
   /**
    * Blocks all matching operations until `resume`, and cancels their open approvals. Without a
    * `workspaceId` or a `requester`, it stops the whole namespace. Needs the approver role and a
-   * `reason`. Show the `warning` of the response.
+   * `reason`. Show the `warning` of the response. Throws `Refused` with TOO_MANY_STOPS if the
+   * caller must resume some stops or stop a larger scope.
    */
   async stop(request: Fields<typeof proto.StopRequestSchema>): Promise<proto.StopResponse> {
     return this.call((approvals, options) => approvals.stop(request, options));

@@ -184,6 +184,14 @@ errors! {
     /// No such stop. The store also returns it for one that is no longer active.
     #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
+    /// The caller has reached the limit of stops in the namespace.
+    #[error(
+        "you have reached the limit of {limit} active stops in this namespace; resume some, or stop \
+         a larger scope: every requester in the whole namespace, or in a workspace that your role names"
+    )]
+    TooManyStops {
+        limit: u32,
+    } => FailedPrecondition, "TOO_MANY_STOPS";
     /// A stop is still waiting for the log's lock. The server keeps retrying for a while.
     #[error(
         "not confirmed yet, perhaps because another server has locked the namespace's event log; \
@@ -285,7 +293,9 @@ impl Error {
             | Self::NotConsumed(state) => Some(("state", state.as_str().to_owned())),
             Self::Cancelled(_) => Some(("state", State::Cancelled.as_str().to_owned())),
             Self::ResultRecorded(result) => Some(("result", result.as_str().to_owned())),
-            Self::TooManyPending { limit } => Some(("limit", limit.to_string())),
+            Self::TooManyPending { limit } | Self::TooManyStops { limit } => {
+                Some(("limit", limit.to_string()))
+            }
             _ => None,
         }
     }

@@ -57,6 +57,7 @@ examples! {
     OwnStop,
     OwnMergedStop,
     StopNotFound,
+    TooManyStops { limit: 1_000 },
     LogLocked,
     IdempotencyKeyReused,
     IdempotencyKeySpent,

@@ -73,7 +73,7 @@ impl ApprovalService {
         reason: Text,
     ) -> Result<Stop, Error> {
         let stop = stop.by(caller);
-        self.check_scope(caller, Rpc::Stop, &stop).await?;
+        let scope = self.check_scope(caller, Rpc::Stop, &stop).await?;
         let people = caller.policy().people();
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
@@ -82,7 +82,7 @@ impl ApprovalService {
         let store = self.store.of(caller);
         let stop = commit(&store, &stop.namespace, caller, || async {
             let _commit = caller.commit_permissions().begin_commit()?.or_fail()?;
-            store.stop(stop.clone()).await
+            store.stop_with_role(stop.clone(), scope.roots().unwrap_or_default()).await
         })
         .await?;
 
@@ -226,16 +226,16 @@ impl ApprovalService {
         Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
     }
 
-    /// Whether a caller may create or resume a stop. A namespace-wide stop requires a role in all
-    /// workspaces.
-    async fn check_scope(&self, caller: &Caller, rpc: Rpc, stop: &Stop) -> Result<(), Error> {
+    /// Checks that a caller may create or resume a stop, and returns the scope of their role. A
+    /// namespace-wide stop requires a role in all workspaces.
+    async fn check_scope(&self, caller: &Caller, rpc: Rpc, stop: &Stop) -> Result<Scope, Error> {
         let scope = caller.scope_for(rpc, &stop.namespace).ok_or(Error::NotAnApprover)?;
         let is_allowed = if stop.is_everywhere() {
             scope == Scope::All
         } else {
             is_in_scope(&scope, &self.store.of(caller), &stop.namespace, &stop.workspace_id).await?
         };
-        if is_allowed { Ok(()) } else { Err(Error::NotAnApprover) }
+        if is_allowed { Ok(scope) } else { Err(Error::NotAnApprover) }
     }
 
     /// Refreshes the cache, so that this server applies a change immediately. Other servers pick it

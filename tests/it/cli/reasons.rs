@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 25] = [
+const OTHER_REASONS: [(ErrorReason, &str); 27] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
@@ -41,6 +41,8 @@ const OTHER_REASONS: [(ErrorReason, &str); 25] = [
     (ErrorReason::IssuerKeysUnavailable, "api::credentials::jwt causes it"),
     (ErrorReason::NoRoutes, "only a proxy gets it, as in proxy::gate_answers"),
     (ErrorReason::OwnStop, "the tests of stops have it"),
+    (ErrorReason::TooManyStops, "api::many_stops::limit causes it"),
+    (ErrorReason::DeadlineTooShort, "the terminal's deadlines are longer"),
 ];
 
 /// A reason, its exit code, the caller, the command and the printed text.

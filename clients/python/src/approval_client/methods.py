@@ -91,7 +91,8 @@ class Methods(ABC):
     ) -> proto.StopResponse:
         """Blocks all matching operations until `resume`, and cancels their open approvals. Without
         a workspace or a requester, it stops the whole namespace. Needs the approver role. Show the
-        `warning` of the response.
+        `warning` of the response. Raises `Refused` with TOO_MANY_STOPS if the caller must resume
+        some stops or stop a larger scope.
         """
         request = build(
             proto.StopRequest, namespace=namespace, workspace_id=workspace_id, requester=requester, reason=reason

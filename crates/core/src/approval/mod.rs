@@ -13,6 +13,7 @@ pub mod period;
 pub mod quorum;
 pub mod series;
 pub mod stop;
+pub mod stop_limit;
 pub mod stop_visibility;
 pub mod transition;
 pub mod tree;

@@ -9,7 +9,6 @@ use approval_core::{
     },
     error::Error,
 };
-use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
@@ -84,46 +83,10 @@ macro_rules! stop_row {
 // They use the macros, so they come after them.
 pub mod changes;
 mod covering;
+mod create;
 mod for_tree_changes;
 pub mod list;
 pub mod restore;
-
-/// When the newest approval was requested, or the newest budget use was allowed. A stop must not be
-/// earlier, because it cancels only older approvals and ends only older idempotency keys. The clock
-/// can be behind after a failover or a correction. Ids sort by time.
-///
-/// Forged approvals must not prevent a stop, however many they are and whatever their times. A stop
-/// in the future ends all idempotency keys until then, so a time more than a day after `$2` counts
-/// only while the approval can still allow a call. `migrate --new-history` closes forged approvals,
-/// so they no longer count. A budget use that far ahead never counts.
-///
-/// Any number of closed approvals can be newer than an open one, so that has a lookup of its own.
-const NEWEST: &str = "\
-SELECT /* newest_approval() */ max(newest.create_time) AS create_time FROM (
-    (
-        SELECT a.create_time FROM (
-            SELECT n.id, n.create_time, n.state, n.consumed_key, n.result
-            FROM approval_authority.approvals AS n
-            WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
-        ) AS a
-        WHERE a.create_time < $2::timestamptz + approval_authority.max_future_offset()
-            OR a.state IN ('PENDING', 'APPROVED') OR a.consumed_key IS NOT NULL AND a.result IS NULL
-        ORDER BY a.id DESC LIMIT 1
-    )
-    UNION ALL
-    SELECT a.create_time FROM approval_authority.approvals AS a
-    WHERE a.namespace = $1 AND a.id = (
-        SELECT o.approval_id FROM approval_authority.open_approvals AS o
-        WHERE o.namespace = $1 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT 1
-    )
-    UNION ALL
-    SELECT u.use_time FROM (
-        SELECT n.use_time FROM approval_authority.budget_uses AS n
-        WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
-    ) AS u
-    WHERE u.use_time < $2::timestamptz + approval_authority.max_future_offset()
-) AS newest
-WHERE newest.create_time BETWEEN 'epoch' AND '9999-01-01'";
 
 pub(crate) const ALL: &str =
     concat!("SELECT /* all_stops() */ ", stop!(), " FROM approval_authority.stops AS s");
@@ -138,20 +101,6 @@ SELECT /* stops_before_resume() */ ",
 WHERE s.namespace = $1 AND s.resume_time IS NULL
     AND (s.stopped_by LIKE 'database:%' OR $2::boolean AND s.requester IS NOT NULL)
 ORDER BY s.stop_time"
-);
-
-/// An active stop by the same approver for the same reason, or the permanent one.
-const SAME: &str = concat!(
-    "\
-SELECT /* same_stop() */ ",
-    stop!(),
-    " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND s.resume_time IS NULL AND (
-    s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
-    OR s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3 AND s.reason = $4
-        AND s.stopped_by = $5
-)
-LIMIT 1"
 );
 
 const INSERT: &str = "\
@@ -202,40 +151,6 @@ impl Store {
         let (all, _) = self.read_stop_changes(None, &Default::default()).await?;
         let stops = all.stops.into_iter().map(|stored| stored.stop);
         Ok(stops.filter(|stop| !stop.is_resumed).collect())
-    }
-
-    /// Stops operations. The stop gets the time of the database, and is active from the commit
-    /// onwards. Repeating a stop returns the existing one, because the first response may have been
-    /// lost. An erased namespace refuses other stops with [`Error::Stopped`].
-    pub async fn stop(&self, stop: Stop) -> Result<Stop, Error> {
-        let log = self.lock_for_stop(&stop.namespace).await?;
-        let tx = &log.tx;
-        let time = log.now;
-        let namespace = stop.namespace.as_str();
-        let workspace = stop.workspace_id.as_str();
-        let requester = stop.requester.as_ref().map(OnBehalfOf::as_str);
-        let reason = stop.reason.as_str();
-        let stopped_by = stop.stopped_by.as_str();
-        let identity: [&(dyn ToSql + Sync); 5] =
-            [&namespace, &workspace, &requester, &reason, &stopped_by];
-        if let Some(row) = tx.rows(SAME, &identity).await?.first() {
-            let same = self::stop(&Columns::of(row))?;
-            log.tx.commit().await?;
-            if same.is_permanent() && !stop.is_permanent() {
-                return Err(Error::stopped(&same));
-            }
-            return Ok(same);
-        }
-        let rows = tx.rows(NEWEST, &[&namespace, &time]).await?;
-        let newest: Option<Timestamp> = match rows.first() {
-            Some(row) => Columns::of(row).get("create_time")?,
-            None => None,
-        };
-        let stop =
-            Stop { stop_time: newest.map_or(time, |newest| newest.max(time)), ..stop.clone() };
-        insert(tx, &stop).await?;
-        log.commit(Entry::Stop(stop.event())).await?;
-        Ok(stop)
     }
 
     /// Resumes a stop as a principal without an alias.
