@@ -189,7 +189,8 @@ impl ApprovalService {
         active.is_ok_and(|active| active.of(namespace).iter().any(|stop| stop.is_from_restore()))
     }
 
-    /// Like `ListStops`, but from this server's cache.
+    /// Like `ListStops`, but from this server's cache, which cuts long reasons and ends them with
+    /// an ellipsis.
     pub async fn cached_stops(
         &self,
         caller: &Caller,

@@ -4,7 +4,7 @@ use approval_core::approval::stop::Stop;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::stop;
+use super::{CUT_REASON_CHARS, stop};
 use crate::{
     Store, StoreError,
     client::rows::Columns,
@@ -21,7 +21,7 @@ const CHANGES: &str = concat!(
     "\
 SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known,
     current_setting('transaction_read_only') AS read_only, s.is_swept, ",
-    stop!(),
+    stop_with_cut_reason!("$6"),
     ", ",
     history_status!(),
     ", ",
@@ -80,7 +80,8 @@ pub struct StopChanges {
 
 impl Store {
     /// The stops that have changed since a version. The result is complete without `since`, or if
-    /// the database has pruned that version, or lost it in a failover or a restore.
+    /// the database has pruned that version, or lost it in a failover or a restore. A reason of more
+    /// than 200 characters is cut, and ends with an ellipsis.
     ///
     /// This is a server's poll, so it also fails if the database is read-only, has row-level
     /// security or the marker of a new history, or lacks this server's latest commit.
@@ -89,7 +90,7 @@ impl Store {
         since: Option<StopsVersion>,
     ) -> Result<StopChanges, StoreError> {
         let expected = self.losses.confirmed.lock().expected(&[]);
-        let read = self.read_stop_changes(since, &expected).await;
+        let read = self.read_stop_changes(since, &expected, CUT_REASON_CHARS).await;
         // PostgreSQL reports row-level security with the same code as a missing privilege.
         if let Err(StoreError::Denied(_)) = read {
             self.check_row_security().await?;
@@ -107,11 +108,14 @@ impl Store {
         &self,
         since: Option<StopsVersion>,
         expected: &ExpectedEvents,
+        max_reason_chars: i32,
     ) -> Result<(StopChanges, Row), StoreError> {
         let (logs, revisions, tags) = expected.parameters();
         let (number, tag) = since.map(|since| (since.number, since.tag)).unzip();
         let lease = self.reading_connection().await?;
-        let rows = lease.rows(CHANGES, &[&logs, &revisions, &tags, &number, &tag]).await?;
+        let rows = lease
+            .rows(CHANGES, &[&logs, &revisions, &tags, &number, &tag, &max_reason_chars])
+            .await?;
         let mut stops = Vec::new();
         for columns in rows.iter().map(Columns::of) {
             if let Some(is_swept) = columns.get::<Option<bool>>("is_swept")? {

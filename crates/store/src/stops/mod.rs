@@ -17,10 +17,7 @@ pub(crate) use self::{
     for_tree_changes::for_tree_changes,
 };
 use super::{
-    Lease, Store, StoreError,
-    client::rows::Columns,
-    log::append::LockedLog,
-    removed_passkeys,
+    Lease, Store, StoreError, client::rows::Columns, log::append::LockedLog, removed_passkeys,
 };
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may
@@ -146,9 +143,9 @@ UPDATE /* mark_stop_swept() */ approval_authority.stops SET is_swept = true
 WHERE namespace = $1 AND id = $2 AND NOT is_swept";
 
 impl Store {
-    /// The active stops of all namespaces, oldest first.
+    /// The active stops of all namespaces, oldest first, with their complete reasons.
     pub async fn active_stops(&self) -> Result<Vec<Stop>, StoreError> {
-        let (all, _) = self.read_stop_changes(None, &Default::default()).await?;
+        let (all, _) = self.read_stop_changes(None, &Default::default(), i32::MAX).await?;
         let stops = all.stops.into_iter().map(|stored| stored.stop);
         Ok(stops.filter(|stop| !stop.is_resumed).collect())
     }

@@ -21,6 +21,7 @@ use axum::{
 };
 use jiff::Timestamp;
 use serde::Deserialize;
+use uuid::Uuid;
 
 use super::{
     choose_workspace::{self, WorkspaceFields},
@@ -43,6 +44,10 @@ const STOPPED_FIELD: &str = "stopped";
 /// The form that resumes a stop names at most this many others, or else counts them.
 const MAX_NAMED_STOPS: usize = 10;
 
+/// How many long reasons the first page shows in full. A reason can take 20 KB of HTML, so
+/// somebody else's stops could otherwise make the page too large to load.
+const MAX_COMPLETE_REASONS: usize = 50;
+
 /// The path of the second page.
 pub(crate) const CONFIRM_PATH: &str = "/stop/check";
 
@@ -57,7 +62,7 @@ pub(crate) struct StopForm {
     subtree: Trimmed,
     requester: Trimmed,
     reason: Trimmed,
-    /// The id of the stop to resume.
+    /// The id of the stop to resume, or to show with its complete reason.
     stop: Trimmed,
     /// See [`STOPPED_FIELD`].
     stopped: Trimmed,
@@ -91,6 +96,8 @@ struct StopPage {
     subtrees: Vec<Subtree>,
     /// The active stops.
     stops: Vec<ResumeForm>,
+    /// The stops whose reasons are still cut.
+    cut_reasons: Vec<CutReason>,
     is_being_restored: bool,
     /// Why nothing was changed. `None` if no change was attempted.
     notice: Option<String>,
@@ -106,6 +113,12 @@ struct Subtree {
     id: String,
     /// The root workspace's label, for a [`text::sentence`].
     label: String,
+}
+
+/// The link to a stop's complete reason.
+struct CutReason {
+    target: String,
+    link: String,
 }
 
 /// The form that resumes a stop.
@@ -274,7 +287,8 @@ async fn render_form(
 ) -> Response {
     user.begin_page(inbox).await;
 
-    let layout = user.layout("Stop", "/stop");
+    let mut layout = user.layout("Stop", "/stop");
+    let cut_reasons = complete_reasons(inbox, user, &mut layout, &form.stop).await;
     let impact =
         inbox.service.active_stop_impact(&user.caller, &user.namespace, &form.stopped).await;
     let impact = impact.map(|reach| display::stop_impact(reach.cancelled, reach.warning));
@@ -282,6 +296,7 @@ async fn render_form(
     let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
     let page = StopPage {
         stops: (0..layout.stops.len()).map(|index| resume_form(&layout, index, form)).collect(),
+        cut_reasons,
         is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
         layout,
         workspace: form.workspace.as_str().to_owned(),
@@ -301,6 +316,36 @@ async fn render_form(
         needs_passkey: must_confirm && user.has_passkey(),
     };
     render(status(page.notice.as_deref()), &page)
+}
+
+/// Gives the banner the complete reasons of the `selected` stop and of the newest ones. Returns
+/// links to the others. A failed read must not keep anybody from stopping, so it only adds links.
+async fn complete_reasons(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    layout: &mut Layout,
+    selected: &str,
+) -> Vec<CutReason> {
+    let mut cut: Vec<_> =
+        layout.stops.iter_mut().rev().filter(|active| active.stop.reason.ends_with('…')).collect();
+    cut.sort_by_key(|active| active.stop.id != selected);
+
+    let first = cut.iter().take(MAX_COMPLETE_REASONS);
+    let ids: Vec<_> = first.filter_map(|active| Uuid::try_parse(&active.stop.id).ok()).collect();
+    let complete =
+        inbox.service.stops_by_id(&user.caller, &user.namespace, &ids).await.unwrap_or_default();
+
+    let mut still_cut = Vec::new();
+    for active in cut {
+        match complete.iter().find(|stop| stop.id == active.stop.id) {
+            Some(stop) => active.line.reason.clone_from(&stop.reason),
+            None => still_cut.push(CutReason {
+                target: active.target.clone(),
+                link: link("/stop", &user.namespace, &[("stop", &active.stop.id)]),
+            }),
+        }
+    }
+    still_cut
 }
 
 /// The form for one of the layout's stops. It keeps a reason that was typed for that stop.
