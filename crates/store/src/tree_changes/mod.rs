@@ -15,7 +15,7 @@ use approval_core::{
         batch::{Changes, Snapshot, Step, apply_steps},
         people::People,
         stop::Stop,
-        tree::{Change, Node, NodeUpdate, Plan},
+        tree::{Change, DescendantChange, Node, NodeUpdate, Plan, Tree},
     },
     error::Error,
 };
@@ -37,6 +37,7 @@ use crate::{
     stops,
 };
 
+mod large_subtree;
 mod reads;
 
 /// The maximum number of approvals or events that are in memory at once.
@@ -142,6 +143,11 @@ impl TreeTransaction<'_> {
             self.run(open, |key| Step::Command { key, command, role_workspace: None, people })
                 .await?;
         }
+        if let Some(change) = &plan.descendants
+            && self.reads.is_subtree_large
+        {
+            self.update_unread_descendants(id, change).await?;
+        }
         self.reads.tree.apply(&plan);
         for update in plan.updates {
             self.update(update).await?;
@@ -214,6 +220,33 @@ impl TreeTransaction<'_> {
             now: self.log.now,
             approvals,
         })
+    }
+
+    /// Changes the descendants that the plan did not see, one chunk at a time.
+    async fn update_unread_descendants(
+        &mut self,
+        root: &WorkspaceId,
+        change: &DescendantChange,
+    ) -> Result<(), StoreError> {
+        large_subtree::open_cursor(&self.log, root).await?;
+        loop {
+            let mut ids = large_subtree::next_descendants(&self.log).await?;
+            if ids.is_empty() {
+                return Ok(());
+            }
+            ids.retain(|id| !self.reads.tree.0.contains_key(id));
+
+            // A write replaces the complete row, so it needs the name and the tags too.
+            let mut chunk = Tree::default();
+            reads::add_nodes(&self.log, &ids, &mut chunk).await?;
+            for id in &ids {
+                // Retention removes tombstones without the log's lock.
+                let Some(node) = chunk.0.remove(id) else { continue };
+                if let Some(update) = change.update(id, node) {
+                    self.update(update).await?;
+                }
+            }
+        }
     }
 
     async fn update(&mut self, update: NodeUpdate) -> Result<(), StoreError> {

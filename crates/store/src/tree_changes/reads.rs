@@ -14,6 +14,7 @@ use approval_core::approval::{
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
+use super::large_subtree::{self, Summary};
 use crate::{
     StoreError,
     client::rows::{Columns, sql_limit},
@@ -23,7 +24,8 @@ use crate::{
 };
 
 /// Changes share a transaction only if their subtrees have fewer workspaces and open approvals than
-/// this, because a stop has to wait for it. A single change has no limit.
+/// this, because a stop has to wait for it. A single change has no limit, but beyond these it
+/// reads only a part of its subtree in advance.
 const MAX_SHARED_WORKSPACES: usize = 1_000;
 const MAX_SHARED_APPROVALS: usize = 32;
 
@@ -54,8 +56,10 @@ pub(super) struct TreeReads {
     pub(super) tree: Tree,
     /// The stops that [`Tree::plan`] needs.
     pub(super) stops: Vec<Arc<Stop>>,
-    /// The open approvals of the subtrees.
+    /// The open approvals of the subtrees. Those of a large subtree are all listed under its root.
     pub(super) open: BTreeMap<WorkspaceId, Vec<Uuid>>,
+    /// Whether it covers a single change, and `tree` may lack some of its descendants.
+    pub(super) is_subtree_large: bool,
 }
 
 /// Reads for as many of the changes as may share a transaction, and at least for the first.
@@ -75,24 +79,67 @@ pub(super) async fn read(
 
     let mut change_count = changes.len();
     loop {
-        let is_shared = change_count > 1;
-        let max_workspaces = if is_shared { MAX_SHARED_WORKSPACES } else { usize::MAX };
-        let max_approvals = if is_shared { MAX_SHARED_APPROVALS } else { usize::MAX };
-        let (registered, new) = subtree_roots(&tree, &changes[..change_count]);
-        let mut subtrees = Vec::new();
-        if !registered.is_empty() {
-            subtrees =
-                workspaces::subtrees(&log.tx, log.namespace, &registered, max_workspaces).await?;
+        let covered = &changes[..change_count];
+        if let Some(open) = add_small_subtrees(log, covered, &mut tree).await? {
+            return Ok(TreeReads { change_count, tree, stops, open, is_subtree_large: false });
         }
-        let affected = [&subtrees[..], &new[..]].concat();
-        let open = open_approvals(log, &affected, max_approvals).await?;
-        let open_count: usize = open.values().map(Vec::len).sum();
-        if subtrees.len() < max_workspaces && open_count < max_approvals {
-            subtrees.retain(|id| !tree.0.contains_key(id));
-            add_nodes(log, &subtrees, &mut tree).await?;
-            return Ok(TreeReads { change_count, tree, stops, open });
+        if let [change] = covered {
+            let open = add_large_subtree(log, &change.id, &mut tree).await?;
+            let open = [(change.id.clone(), open)].into();
+            return Ok(TreeReads { change_count, tree, stops, open, is_subtree_large: true });
         }
         change_count = change_count.div_ceil(4);
+    }
+}
+
+/// Adds the complete subtrees of some changes, and returns their open approvals. Returns `None`,
+/// and adds nothing, if they are too large to share a transaction.
+async fn add_small_subtrees(
+    log: &LockedLog<'_>,
+    changes: &[&Change],
+    tree: &mut Tree,
+) -> Result<Option<BTreeMap<WorkspaceId, Vec<Uuid>>>, StoreError> {
+    let (registered, new) = subtree_roots(tree, changes);
+    let mut subtrees = Vec::new();
+    if !registered.is_empty() {
+        subtrees = workspaces::subtrees(&log.tx, log.namespace, &registered, MAX_SHARED_WORKSPACES)
+            .await?;
+    }
+    if subtrees.len() >= MAX_SHARED_WORKSPACES {
+        return Ok(None);
+    }
+
+    let affected = [&subtrees[..], &new[..]].concat();
+    let open = open_approvals(log, &affected, MAX_SHARED_APPROVALS).await?;
+    if open.values().map(Vec::len).sum::<usize>() >= MAX_SHARED_APPROVALS {
+        return Ok(None);
+    }
+
+    subtrees.retain(|id| !tree.0.contains_key(id));
+    add_nodes(log, &subtrees, tree).await?;
+    Ok(Some(open))
+}
+
+/// Adds only the part of a subtree that [`Tree::plan`] needs, and returns all its open approvals.
+///
+/// Each node is added with its ancestors. So no missing node is above an added one, and changing
+/// the missing nodes first keeps children before their parents.
+async fn add_large_subtree(
+    log: &LockedLog<'_>,
+    root: &WorkspaceId,
+    tree: &mut Tree,
+) -> Result<Vec<Uuid>, StoreError> {
+    loop {
+        let Summary { deepest, live_child, open_approvals } =
+            large_subtree::summarize(log, root).await?;
+        let needed = live_child.into_iter().chain([deepest.clone()]).collect();
+        add_nodes(log, &with_ancestors(log, needed).await?, tree).await?;
+
+        // Retention removes tombstones without the log's lock. If it has just removed the deepest
+        // one, the tree does not show the subtree's height.
+        if deepest == *root || tree.0.contains_key(&deepest) {
+            return Ok(open_approvals);
+        }
     }
 }
 
@@ -126,7 +173,7 @@ async fn with_ancestors(
     Ok(ids.into_iter().collect())
 }
 
-async fn add_nodes(
+pub(super) async fn add_nodes(
     log: &LockedLog<'_>,
     ids: &[WorkspaceId],
     tree: &mut Tree,

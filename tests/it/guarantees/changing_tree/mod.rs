@@ -16,6 +16,7 @@ use crate::{
 
 mod batching;
 mod deleting;
+mod large_subtrees;
 mod mirroring;
 mod moving;
 mod shared_reads;

@@ -12,8 +12,8 @@ use std::{collections::BTreeMap, iter, sync::Arc};
 use approval_api::names::{Alias, Principal, WorkspaceId};
 use jiff::Timestamp;
 
-pub use self::stops::CarriedStop;
 use self::stops::{carry_stops, cutoff_after_move};
+pub use self::{descendants::DescendantChange, stops::CarriedStop};
 use super::{
     CancelCause,
     people::Actor,
@@ -23,6 +23,7 @@ use super::{
 };
 use crate::error::Error;
 
+mod descendants;
 mod stops;
 
 const MAX_DISPLAY_NAME_CHARS: usize = 200;
@@ -66,8 +67,11 @@ pub enum ChangeKind {
 /// The effects of a change. One transaction must apply all of them, in the order of the fields.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The command for every open approval in these workspaces.
+    /// The command for every open approval in these workspaces, and in any descendants that the
+    /// tree lacks.
     pub cancel: Option<(Command, Vec<WorkspaceId>)>,
+    /// The change of each descendant that the tree lacks, children first. `updates` has the others.
+    pub descendants: Option<DescendantChange>,
     pub updates: Vec<NodeUpdate>,
     pub stops: Vec<CarriedStop>,
     /// The parent of a newly registered workspace, whose open approvals each need a
@@ -123,6 +127,9 @@ impl Tree {
     /// and its subtree [if needed](Self::needs_subtree). `stops` must have the permanent stop, if
     /// there is one. For the workspace and each of its ancestors, they must also have the active
     /// stops, and the latest resumed stop within the [replay window](super::gate::REPLAY_WINDOW).
+    ///
+    /// A part of the subtree is enough, if it has the path to a deepest descendant, and a child
+    /// that is not deleted if there is one.
     ///
     /// `is_permitted` says whether the actor is an admin of the first workspace of a path. For an
     /// empty path, it says whether they are an admin of all workspaces.
@@ -236,7 +243,10 @@ impl Tree {
                 ..change.event(WorkspaceEventKind::Moved, &current, paths, now)
             });
             plan.updates.push(NodeUpdate { id: id.clone(), node: current.clone(), event });
-            plan.updates.extend(subtree[1..].iter().filter_map(|id| self.raise_cutoff(id, cutoff)));
+            plan.descendants = cutoff.map(DescendantChange::RaiseCutoff);
+            if let Some(raise) = &plan.descendants {
+                plan.updates.extend(self.update_all(&subtree[1..], raise));
+            }
             plan.cancel = Some((change.cancel_command(CancelCause::WorkspaceMoved), subtree));
         } else if old.tags != new.tags {
             plan.cancel = Some((change.cancel_command(CancelCause::WorkspaceTagsChanged), subtree));
@@ -275,10 +285,10 @@ impl Tree {
         Ok(())
     }
 
-    fn raise_cutoff(&self, id: &WorkspaceId, cutoff: Option<Timestamp>) -> Option<NodeUpdate> {
-        let old = self.0.get(id).filter(|node| node.replay_cutoff < cutoff)?;
-        let node = Node { replay_cutoff: cutoff, ..old.clone() };
-        Some(NodeUpdate { id: id.clone(), node, event: None })
+    /// Takes the workspaces in the order of [`Self::levels`]. Children come first in the result, so
+    /// that subscribers never see a live workspace below a deleted one.
+    fn update_all(&self, ids: &[WorkspaceId], change: &DescendantChange) -> Vec<NodeUpdate> {
+        ids.iter().rev().filter_map(|id| change.update(id, self.node(id))).collect()
     }
 
     /// No ordinary stop refuses a deletion, because the tombstones stay under it.
@@ -288,29 +298,14 @@ impl Tree {
             return Ok(Plan::default());
         }
         let subtree = self.levels(&change.id).concat();
-        // Children come first, so that subscribers never see a live workspace below a deleted one.
-        let live: Vec<&WorkspaceId> =
-            subtree.iter().rev().filter(|id| !self.node(id).is_deleted).collect();
-        if live.len() > 1 && !force {
+        let deletion = DescendantChange::Delete { actor: change.actor.clone(), time: now };
+        let updates = self.update_all(&subtree, &deletion);
+        if updates.len() > 1 && !force {
             return Err(Error::WorkspaceHasChildren);
         }
-        let updates = live.into_iter().map(|id| {
-            let node = Node { is_deleted: true, ..self.node(id) };
-            let event = WorkspaceEvent {
-                kind: WorkspaceEventKind::Deleted,
-                workspace_id: id.clone(),
-                parent_id: None,
-                moved_from: node.parent_id.clone(),
-                paths: None,
-                tags: node.tags.clone(),
-                actor: change.actor.clone(),
-                time: now,
-            };
-            NodeUpdate { id: id.clone(), node, event: Some(event) }
-        });
-        let updates = updates.collect();
+
         let cancel = Some((change.cancel_command(CancelCause::WorkspaceDeleted), subtree));
-        Ok(Plan { cancel, updates, ..Plan::default() })
+        Ok(Plan { cancel, descendants: Some(deletion), updates, ..Plan::default() })
     }
 
     /// A subtree with its tombstones: the root, its children, their children, and so on.

@@ -15,6 +15,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "migration_lock",
     "record_migration",
     "check_standby",
+    "fetch_descendants",
     "check_encoding",
     "check_row_security",
     "abandoned_backlogs",

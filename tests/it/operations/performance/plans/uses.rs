@@ -28,6 +28,7 @@ use crate::{
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, request},
+    requests::large_request,
     samples::{
         budgets::refund,
         series::{HEADING, deploy, execute},
@@ -95,6 +96,10 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     admin.put_workspace("new", "w3").await.unwrap();
     name_the_duplicate_of_a_denial(&backend, &alice).await;
     move_with_a_locked_approval(database, &admin, &backend).await;
+    // With so many open approvals, the deletion reads the subtree as a large one.
+    for bytes in 0..32 {
+        backend.require_pending(large_request("new", "delete_workspace", bytes)).await;
+    }
     admin.delete_workspace("new", false).await.unwrap();
     for caller in [admin, server.caller("tree-approver").await] {
         let list = ListWorkspacesRequest::default();
