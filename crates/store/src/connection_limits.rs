@@ -53,6 +53,9 @@ pub(crate) struct ConnectionLimits {
     /// Keeps a namespace's stops and resumptions from each holding a connection while they wait
     /// for the log's lock.
     stop_writes: Arc<Shares<Namespace>>,
+    /// Keeps one principal's stops and resumptions from filling the queue of `stop_writes`. It is
+    /// separate for each namespace, so that a locked log delays no stop of another tenant.
+    stop_writes_by_principal: Arc<Shares<(Principal, Namespace)>>,
     /// Keeps a burst of new callers from filling the pool while their aliases are stored.
     alias_writes: Arc<Semaphore>,
 }
@@ -72,6 +75,7 @@ impl ConnectionLimits {
             lock_waits: Arc::new(LockWaits::new(pool_size)),
             placement_reads: Arc::default(),
             stop_writes: Arc::new(Shares::new(1)),
+            stop_writes_by_principal: Arc::new(Shares::new(1)),
             alias_writes: Arc::new(Semaphore::new(1)),
         }
     }
@@ -123,9 +127,12 @@ impl ConnectionLimits {
 
     pub(crate) async fn stop_write(
         &self,
+        principal: &Principal,
         namespace: &Namespace,
-    ) -> Result<OwnedSemaphorePermit, StoreError> {
-        acquire(&self.stop_writes.of(namespace)).await
+    ) -> Result<[OwnedSemaphorePermit; 2], StoreError> {
+        let key = (principal.clone(), namespace.clone());
+        let own = acquire(&self.stop_writes_by_principal.of(&key)).await?;
+        Ok([acquire(&self.stop_writes.of(namespace)).await?, own])
     }
 
     pub(crate) async fn alias_write(&self) -> Result<OwnedSemaphorePermit, StoreError> {

@@ -208,12 +208,15 @@ impl Store {
         self.with_limits(self.limits.for_principal(principal))
     }
 
-    /// Waits until no other call on this server is stopping or resuming in the namespace.
-    pub async fn stop_permit(
+    /// Waits until no other call on this server is stopping or resuming in the namespace. The
+    /// call waits behind its own principal's calls, and then behind at most one of each other
+    /// principal.
+    pub async fn stop_permits(
         &self,
+        principal: &Principal,
         namespace: &Namespace,
-    ) -> Result<OwnedSemaphorePermit, StoreError> {
-        self.limits.stop_write(namespace).await
+    ) -> Result<[OwnedSemaphorePermit; 2], StoreError> {
+        self.limits.stop_write(principal, namespace).await
     }
 
     /// A connection for a lookup by key.

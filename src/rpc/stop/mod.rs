@@ -261,8 +261,8 @@ where
 {
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
-        let permit = timeout_at(deadline, store.stop_permit(namespace)).await;
-        let _permit = permit.map_err(|_| Error::LogLocked)??;
+        let permits = timeout_at(deadline, store.stop_permits(caller.principal(), namespace)).await;
+        let _permits = permits.map_err(|_| Error::LogLocked)??;
         if let Some(error) = caller.call().timeout_error() {
             return Err(error);
         }
