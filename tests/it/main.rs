@@ -27,7 +27,7 @@ use support::{
         reverse_proxy,
     },
     poll, port, processes, program, raw_http, replication, requests, result_cases, rng, samples,
-    server, service, snapshot, stream_check, tool, tree, watch,
+    server, service, site, snapshot, stream_check, tool, tree, watch,
 };
 
 #[allow(dead_code)] // its main()

@@ -6,6 +6,7 @@ mod credentials;
 mod error_messages;
 mod evidence;
 mod extensions;
+mod many_stops;
 mod permissions;
 mod plain_http;
 mod platform;

@@ -28,6 +28,7 @@ pub mod server;
 pub mod service;
 mod shared_cluster;
 pub mod shared_process;
+pub mod site;
 pub mod snapshot;
 pub mod stream_check;
 pub mod tool;

@@ -8,12 +8,9 @@ use approval_engine::{
     turns::Class::{Emergency, Read},
 };
 use approval_inbox::{MAX_CONNECTIONS, signed_in_paths};
-use approval_store::sessions::Session;
 use futures_util::future::join_all;
-use jiff::Timestamp;
-use reqwest::{Client, Response, StatusCode, redirect::Policy};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},
@@ -27,53 +24,8 @@ use crate::{
     relay::Relay,
     samples::history::fill,
     server::ServerBuilder,
-    service::principal,
+    site::{HOST, Site},
 };
-
-const HOST: &str = "approvals.example.com";
-
-/// The inbox, to which every subject is signed in as an approver.
-struct Site {
-    address: SocketAddr,
-    client: Client,
-}
-
-impl Site {
-    async fn of(fixture: &Fixture) -> Self {
-        let logins = fixture.database.store().logins();
-        for (subject, _) in SUBJECTS {
-            let session = Session {
-                principal: principal(subject),
-                groups: vec![principal("approvers")],
-                alias: None,
-                may_approve: true,
-                login_time: None,
-                login_for: None,
-                passkey: None,
-                expire_time: Timestamp::MAX,
-            };
-            logins.begin_session(&Sha256::digest(subject).into(), &session).await.unwrap();
-        }
-
-        let client = Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();
-        Self { address: fixture.server.inbox_address.unwrap(), client }
-    }
-
-    /// Gets a page, or posts a form.
-    async fn send(&self, subject: &str, path: &str, form: Option<&str>) -> Response {
-        let url = format!("http://{}{path}", self.address);
-        let request = match form {
-            Some(form) => self.client.post(url).body(form.to_owned()),
-            None => self.client.get(url),
-        };
-        let cookie = format!("__Host-session={subject}");
-        request.header("host", HOST).header("cookie", cookie).send().await.unwrap()
-    }
-
-    async fn status(&self, subject: &str, path: &str, form: Option<&str>) -> StatusCode {
-        self.send(subject, path, form).await.status()
-    }
-}
 
 /// Sends only the head of a request, on a connection that buffers little of the response.
 async fn send_head(address: SocketAddr, line: &str, headers: &str) -> TcpStream {

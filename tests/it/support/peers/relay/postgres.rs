@@ -55,6 +55,7 @@ pub(super) struct Faults {
     statement_timeouts: AtomicUsize,
     sessions: Mutex<Vec<SessionLog>>,
     pub(super) tracer: Tracer,
+    response_bytes: AtomicUsize,
 }
 
 /// The labels of one session's statements. An unlabelled statement is recorded in full.
@@ -107,6 +108,7 @@ impl Default for Faults {
             statement_timeouts: AtomicUsize::new(0),
             sessions: Mutex::default(),
             tracer: Tracer::default(),
+            response_bytes: AtomicUsize::new(0),
         }
     }
 }
@@ -162,6 +164,11 @@ impl Relay {
     /// How many statements PostgreSQL has cancelled. Lock timeouts have another code.
     pub fn statement_timeouts(&self) -> usize {
         self.shared.faults.statement_timeouts.load(Ordering::Relaxed)
+    }
+
+    /// How many bytes PostgreSQL has sent, in all sessions.
+    pub fn bytes_from_database(&self) -> usize {
+        self.shared.faults.response_bytes.load(Ordering::Relaxed)
     }
 
     /// The statements that each session has run, in order: their labels, or else their texts.
@@ -254,6 +261,7 @@ async fn server_to_client(
 ) -> io::Result<()> {
     loop {
         let message = read(&mut from, HEADER).await?;
+        faults.response_bytes.fetch_add(message.len(), Ordering::Relaxed);
         if message[0] == ERROR_RESPONSE && String::from_utf8_lossy(&message).contains("C57014\0") {
             faults.statement_timeouts.fetch_add(1, Ordering::Relaxed);
         }
