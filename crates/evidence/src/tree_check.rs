@@ -3,7 +3,7 @@
 //! Tiles stay for ever, so an audit cannot hold them all. It keeps only the leaves whose events
 //! retention has not deleted.
 
-use std::{cmp::Reverse, ops::Range};
+use std::{cmp::Reverse, ops::Range, sync::atomic::AtomicBool};
 
 use super::{
     VerifyError,
@@ -38,6 +38,9 @@ pub struct TreeCheck {
 pub struct CheckedTree {
     /// The leaves after the floor, up to the largest checkpoint. Later ones cannot be proven yet.
     pub(crate) retained_leaves: Vec<Hash>,
+    /// Whether the audit has found the event of each of those leaves. All its readers share this,
+    /// so a checked tree serves only one audit.
+    pub(crate) has_event: Vec<AtomicBool>,
     /// The error for the smallest checkpoint that the leaves do not match, or else for an altered
     /// tile above them.
     pub(crate) mismatch: Option<VerifyError>,
@@ -115,6 +118,7 @@ impl TreeCheck {
                  below it, so receipts can fail; the events match their checkpoints"
             )));
         }
+        self.result.has_event.resize_with(self.result.retained_leaves.len(), AtomicBool::default);
         self.result
     }
 

@@ -1,7 +1,7 @@
 //! Checks an entire log: each event against its leaf in the tree, the tree against its signed
 //! checkpoint, and each approval, stop, denial and budget use against its events.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use approval_core::approval::{Approval, EventKind};
 use jiff::Timestamp;
@@ -117,8 +117,6 @@ impl Log {
 #[derive(Debug)]
 pub struct Audit {
     log: Arc<Log>,
-    /// Which of the leaves after the floor have an event.
-    seen: Vec<bool>,
     counts: Counts,
     tables: ReplayedTables,
     verdicts: VerdictAudit,
@@ -128,10 +126,8 @@ pub struct Audit {
 
 impl Audit {
     pub fn new(log: Arc<Log>, requirements: Arc<Requirements>) -> Self {
-        let seen = vec![false; log.tree.retained_leaves.len()];
         Self {
             log,
-            seen,
             counts: Counts::default(),
             tables: ReplayedTables::default(),
             verdicts: VerdictAudit::new(requirements),
@@ -141,7 +137,6 @@ impl Audit {
 
     /// Merges another reader's results.
     pub fn add(&mut self, part: Self) {
-        self.seen.iter_mut().zip(part.seen).for_each(|(seen, also)| *seen |= also);
         self.counts += part.counts;
         self.tables.add_part(part.tables);
         self.verdicts.add_part(part.verdicts);
@@ -249,8 +244,8 @@ impl Audit {
         let Some(index) = revision.checked_sub(self.log.floor + 1) else {
             return self.record_error(revision, || format!("{} was added", name()));
         };
-        if let Some(seen) = self.seen.get_mut(index as usize) {
-            *seen = true;
+        if let Some(has_event) = self.log.tree.has_event.get(index as usize) {
+            has_event.store(true, Ordering::Relaxed);
         }
 
         let hash = if leaf_hash.is_some() { hash } else { Some(tree::leaf_hash(b"")) };
@@ -387,7 +382,8 @@ impl Audit {
     ///
     /// If the events do not match their proofs.
     pub fn end(mut self) -> Result<Counts, VerifyError> {
-        if let Some(missing) = self.seen.iter().position(|seen| !seen) {
+        let has_event = &self.log.tree.has_event;
+        if let Some(missing) = has_event.iter().position(|found| !found.load(Ordering::Relaxed)) {
             let revision = self.log.floor + 1 + missing as u64;
             self.record_error(revision, || format!("revision {revision} is missing"));
         }
