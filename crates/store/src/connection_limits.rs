@@ -39,6 +39,11 @@ pub(crate) struct ConnectionLimits {
     /// Keeps one principal's lookups from delaying those of others. They are separate from its
     /// reads, so that a decision never waits behind a list.
     lookups_by_principal: Arc<Shares<Principal>>,
+    /// Lets only a few of a principal's streams queue for its connections. After a restart,
+    /// thousands catch up at once, and its lists would time out behind them.
+    catch_ups_by_principal: Arc<Shares<Principal>>,
+    /// This handle's entry in `catch_ups_by_principal`. `None` if the handle has no caller.
+    caller_catch_ups: Option<Arc<Semaphore>>,
     /// This handle's entry in `reads_by_principal`. `None` if the handle has no caller.
     caller_reads: Option<Arc<Semaphore>>,
     /// This handle's entry in `lookups_by_principal`. `None` if the handle has no caller.
@@ -69,6 +74,8 @@ impl ConnectionLimits {
             background_reads: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
             reads_by_principal: Arc::new(Shares::new(MAX_CONNECTIONS_PER_READER)),
             lookups_by_principal: Arc::new(Shares::new(LOOKUP_CONNECTIONS)),
+            catch_ups_by_principal: Arc::new(Shares::new(MAX_CONNECTIONS_PER_READER)),
+            caller_catch_ups: None,
             caller_reads: None,
             caller_lookups: None,
             stats_reads: Arc::new(Semaphore::new(1)),
@@ -86,6 +93,7 @@ impl ConnectionLimits {
 
     pub(crate) fn for_principal(&self, principal: &Principal) -> Self {
         Self {
+            caller_catch_ups: Some(self.catch_ups_by_principal.of(principal)),
             caller_reads: Some(self.reads_by_principal.of(principal)),
             caller_lookups: Some(self.lookups_by_principal.of(principal)),
             ..self.clone()
@@ -112,6 +120,12 @@ impl ConnectionLimits {
     pub(crate) async fn read(&self) -> Result<Permits, StoreError> {
         let own = acquire_if_limited(self.caller_reads.as_ref()).await?;
         Ok([Some(acquire(&self.all_reads).await?), own])
+    }
+
+    /// Like [`Self::read`], for a stream that reads old events.
+    pub(crate) async fn catch_up(&self) -> Result<Permits, StoreError> {
+        let _queued = acquire_if_limited(self.caller_catch_ups.as_ref()).await?;
+        self.read().await
     }
 
     /// Waits for the permits of a lookup by key.

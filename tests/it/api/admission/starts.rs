@@ -1,11 +1,16 @@
 //! A platform restarts, and opens all its streams at once.
 
-use std::pin::pin;
+use std::{pin::pin, time::Duration};
 
+use approval_api::names::Namespace;
 use approval_client::proto::{GetPolicyRequest, WatchStart, watch_approvals_response::Message};
 use approval_engine::turns::Class::{Read, Start};
 use approval_service::transport::limits::Limits;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::{
+    FutureExt,
+    future::{join_all, try_join_all},
+};
+use tokio::time::timeout;
 
 use super::{AliceTurns, start};
 use crate::{
@@ -15,6 +20,7 @@ use crate::{
     poll::eventually,
     relay::Relay,
     server::{LIMITS, ServerBuilder},
+    service::principal,
     watch,
 };
 
@@ -53,6 +59,34 @@ async fn queued_starts_leave_room_for_lists_and_live_events() {
     let (streams, ()) = tokio::join!(starts, meanwhile);
 
     assert_eq!(streams.unwrap().len(), 50);
+}
+
+#[tokio::test]
+async fn list_waits_behind_only_two_streams_that_catch_up() {
+    let store = Database::new().await.store().for_reader(&principal("alice"));
+    let namespace = Namespace::default_namespace();
+    let both_connections = try_join_all([store.log_reader(), store.log_reader()]).await.unwrap();
+
+    // The first two streams finish their reads, and the others never do.
+    let mut streams = pin!(join_all((0..10).map(async |number| {
+        let reader = store.log_reader().await.unwrap();
+        if number >= 2 {
+            std::future::pending::<()>().await;
+        }
+        drop(reader);
+    })));
+    assert!(streams.as_mut().now_or_never().is_none());
+    let mut list = pin!(store.log(&namespace));
+    assert!(list.as_mut().now_or_never().is_none());
+
+    drop(both_connections);
+
+    tokio::select! {
+           _ = streams => unreachable!(),
+           listed = timeout(Duration::from_secs(60), list) => {
+    listed.unwrap().unwrap();
+    }
+       }
 }
 
 #[tokio::test]
