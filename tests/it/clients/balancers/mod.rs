@@ -30,6 +30,7 @@ use crate::{
 mod deployment;
 mod drivers;
 mod neighbours;
+mod platform;
 mod silence;
 mod single_address;
 
