@@ -3,7 +3,11 @@
 //! Nothing is cached. A call joins only a read that begins after the call has arrived, so it sees
 //! every move that was committed before. The limits on calls and on streams bound the queues.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    iter,
+    time::Duration,
+};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::workspace::Placement;
@@ -48,7 +52,7 @@ impl PlacementQueues {
 
 /// The calls that wait for the next read. `None` while no task starts reads.
 #[derive(Default)]
-struct PlacementQueue(Mutex<Option<VecDeque<WaitingCall>>>);
+struct PlacementQueue(Mutex<Option<RoundRobin>>);
 
 impl PlacementQueue {
     /// If this returns `true`, the caller must spawn the task that starts reads.
@@ -56,17 +60,48 @@ impl PlacementQueue {
     fn push(&self, call: WaitingCall) -> bool {
         let mut queue = self.0.lock();
         let was_idle = queue.is_none();
-        queue.get_or_insert_default().push_back(call);
+        queue.get_or_insert_default().push(call);
         was_idle
     }
 
     /// The calls for the next read. Returns `None` if there are none, and the task must then exit.
     fn take(&self) -> Option<Vec<WaitingCall>> {
         let mut queue = self.0.lock();
-        let mut waiting = queue.take().filter(|waiting| !waiting.is_empty())?;
-        let calls = waiting.drain(..waiting.len().min(MAX_CALLS_PER_READ)).collect();
+        let mut waiting = queue.take().filter(|waiting| !waiting.order.is_empty())?;
+        let calls = iter::from_fn(|| waiting.pop()).take(MAX_CALLS_PER_READ).collect();
         *queue = Some(waiting);
         Some(calls)
+    }
+}
+
+/// Yields one call of each namespace after another, so that a tenant's backlog delays no others.
+#[derive(Default)]
+struct RoundRobin {
+    /// The keys of `calls`, starting with the namespace that is served next.
+    order: VecDeque<Namespace>,
+    calls: HashMap<Namespace, VecDeque<WaitingCall>>,
+}
+
+impl RoundRobin {
+    fn push(&mut self, call: WaitingCall) {
+        let calls = self.calls.entry(call.namespace.clone()).or_default();
+        if calls.is_empty() {
+            self.order.push_back(call.namespace.clone());
+        }
+        calls.push_back(call);
+    }
+
+    fn pop(&mut self) -> Option<WaitingCall> {
+        let namespace = self.order.pop_front()?;
+        let calls = self.calls.get_mut(&namespace)?;
+        let call = calls.pop_front();
+
+        if calls.is_empty() {
+            self.calls.remove(&namespace);
+        } else {
+            self.order.push_back(namespace);
+        }
+        call
     }
 }
 
@@ -143,5 +178,32 @@ impl Store {
             // The caller may have disconnected.
             let _ = call.reply.send(result);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call_in(namespace: &str) -> WaitingCall {
+        WaitingCall {
+            namespace: Namespace::parse(namespace).unwrap(),
+            workspace: WorkspaceId::parse("w1").unwrap(),
+            reply: oneshot::channel().0,
+        }
+    }
+
+    #[test]
+    fn backlog_of_one_namespace_does_not_delay_another() {
+        let queue = PlacementQueue::default();
+        for _ in 0..10 * MAX_CALLS_PER_READ {
+            let _ = queue.push(call_in("noisy"));
+        }
+        let _ = queue.push(call_in("quiet"));
+
+        let reads: Vec<_> = iter::from_fn(|| queue.take()).collect();
+
+        assert!(reads[0].iter().any(|call| call.namespace.as_str() == "quiet"));
+        assert_eq!(reads.iter().map(Vec::len).sum::<usize>(), 10 * MAX_CALLS_PER_READ + 1);
     }
 }
