@@ -70,10 +70,13 @@ mod tests {
     #[test]
     fn the_public_url_is_an_origin_over_tls() {
         let url = |text: &str| PublicUrl::try_from(text.to_owned());
+
         let good = url("https://approvals.example.com/").unwrap();
         assert_eq!(good.join("/approvals/1"), "https://approvals.example.com/approvals/1");
+
         let local = url("http://127.0.0.1:8080").expect("on this machine");
         assert_eq!(local.join("/"), "http://127.0.0.1:8080/");
+
         for refused in [
             "approvals.example.com",
             "http://approvals.example.com",

@@ -171,10 +171,12 @@ mod tests {
             r#"{"workspaceId":"w","reason":"\"context\":\"","context":{"aB":3,"a_b":[2.5,"x"]}}"#;
         let bytes = read(written).unwrap();
         assert_eq!(read(&written.replace("workspaceId", "workspace_id")), Ok(bytes.clone()));
+
         let method = method("/approvals.v1.ApprovalService/RequireApproval").unwrap();
         assert_eq!(to_json(&bytes, method.input()).unwrap(), written);
         let empty = read(r#"{"context":{}}"#).unwrap();
         assert_eq!(to_json(&empty, method.input()).unwrap(), r#"{"context":{}}"#);
+
         for (json, why) in [
             ("{", "not valid JSON"),
             (r#"{"workspaceId":"w","workspaceId":"v"}"#, "duplicate field"),

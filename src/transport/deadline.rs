@@ -217,12 +217,14 @@ mod tests {
             (Some(seconds(5)), seconds(4), Duration::from_millis(4_500)),
             (Some(seconds(100)), Duration::ZERO, seconds(10)),
         ];
+
         for (deadline, wait, limit) in cases {
             let start = tokio::time::Instant::now();
             let never = Box::pin(std::future::pending());
             let slot = CallSlot::example();
             let call = CallState::default();
             let on_timeout = OnTimeout::Cancel(call.clone());
+
             let result = with_deadline::<()>(deadline, wait, slot, on_timeout, never).await;
             assert_eq!(result, Err(Error::TimedOut));
             assert_eq!(start.elapsed(), limit, "{deadline:?} {wait:?}");
@@ -320,13 +322,16 @@ mod tests {
             let slot = slow.slot.clone();
             let on_timeout = OnTimeout::Continue(Error::LogLocked);
             let mut call = Box::pin(with_deadline(None, Duration::ZERO, slot, on_timeout, work));
+
             if is_cancelled {
                 assert!(call.as_mut().now_or_never().is_none());
             } else {
                 assert_eq!(call.as_mut().await, Err(Error::LogLocked), "it takes too long");
             }
             drop(call);
+
             assert_eq!(Arc::strong_count(&slow.slot), 2, "the work has its slot");
+
             slow.end.send(()).unwrap();
             slow.ended.await.unwrap();
             tokio::task::yield_now().await;

@@ -250,16 +250,19 @@ mod tests {
         client.write_all(b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n").unwrap();
         client.set_nonblocking(true).unwrap();
         let client = Arc::new(client);
+
         let (sender, mut was_open) = mpsc::unbounded_channel();
         let service = tower::service_fn(move |_| {
             client.shutdown(Shutdown::Write).unwrap();
             let probe = Probe(client.clone(), sender.clone());
             std::future::pending().inspect(move |_| drop(probe))
         });
+
         let minute = Duration::from_secs(60);
         let limits = call_limits();
         let draining = CancellationToken::new();
         let listener = Listener::new(socket, None, 1, minute);
+
         tokio::select! {
             () = serve(listener, &limits, service, minute, &draining) => unreachable!(),
             was_open = was_open.recv() => assert_eq!(was_open, Some(true)),

@@ -135,15 +135,19 @@ mod tests {
         let _closing = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {
             closing.close_overdue().await;
         }));
+
         tokio::time::sleep(LIMIT / 2).await;
         let forgotten = unread.add(stalls.connection(), None);
         tokio::time::sleep(LIMIT / 2).await;
         let read = unread.add(reads.connection(), None);
         let _later = unread.add(stalls.connection(), None);
+
         tokio::time::sleep(LIMIT / 2 - Duration::from_millis(1)).await;
         assert!(!stalls.connection().closing().is_cancelled());
+
         tokio::time::sleep(Duration::from_millis(2)).await;
         assert!(stalls.connection().closing().is_cancelled());
+
         drop((read, forgotten));
         tokio::time::sleep(LIMIT).await;
         assert!(!reads.connection().closing().is_cancelled());
@@ -159,11 +163,14 @@ mod tests {
         let (task, _) = AbortHandle::new_pair();
         let [freed, _kept] =
             [&frees, &keeps].map(|slot| unread.add(slot.connection(), Some(task.clone())));
+
         sleep_until(unread.close_due()).await;
         assert!(!task.is_aborted());
+
         let next = unread.close_due();
         assert!(task.is_aborted());
         assert_eq!((is_closed(), next), ([false, false], Instant::now() + RESET_TIMEOUT));
+
         drop(freed);
         sleep_until(next).await;
         unread.close_due();

@@ -341,6 +341,7 @@ mod tests {
         let text = include_str!("../../../docs/reference/errors.md");
         let rows = text.lines().filter_map(|line| line.strip_prefix("| "));
         let rows = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
+
         let mut reached = BTreeSet::from([
             0,
             Exit::Held as u8,
@@ -367,6 +368,7 @@ mod tests {
                 _ => {}
             }
         }
+
         assert_eq!(described, reached);
     }
 }

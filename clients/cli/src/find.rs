@@ -283,6 +283,7 @@ mod tests {
             approval.set_state(state);
             approval
         };
+
         let pending = ApprovalState::Pending;
         let denied = ApprovalState::Denied;
         let other = "0198c0de-0000-7abc-8def-001122330000";
@@ -291,10 +292,12 @@ mod tests {
                 named(text).candidates(approvals, Wanted::in_states(&[pending])).into_iter();
             meant.map(|approval| approval.id.clone()).collect()
         };
+
         for (text, ids) in [("2233aabb", &[ID][..]), ("aabb", &[ID, other]), ("w1", &[other])] {
             let approvals = [approval(other, text, pending), approval(ID, "w2", denied)];
             assert_eq!(meant(text, &approvals), ids, "{text}");
         }
+
         assert!(meant("w1", &[approval(ID, "w1", denied)]).is_empty(), "it is over");
     }
 }

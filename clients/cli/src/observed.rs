@@ -272,6 +272,7 @@ mod tests {
             header_names: vec![hostile()],
             ..Default::default()
         };
+
         let text = describe(&BackendTraffic {
             refusals: vec![group.clone()],
             held: vec![RequestGroup { suggested_toml: hostile(), ..group.clone() }],
@@ -279,6 +280,7 @@ mod tests {
             actions: vec![ActionTraffic { action: hostile(), ..Default::default() }],
             ..Default::default()
         });
+
         assert!(text.lines().all(|line| line.is_empty() || line.starts_with("# ")), "{text}");
         assert!(!text.contains(['\r', '\u{1b}', '\u{202e}']), "{text}");
     }

@@ -40,11 +40,13 @@ refuse = "orders are kept"
 "#;
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("new.toml"), format!("{POLICY}{refusals}")).unwrap();
+
     let policy = |line: &str| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
         program.arg("policy").args(line.split(' ')).current_dir(dir.path());
         String::from_utf8(program.output().unwrap().stdout).unwrap()
     };
+
     assert_eq!(
         policy("explain --policy new.toml DELETE /orders"),
         "refuse: 403, orders are kept\n"
@@ -55,6 +57,7 @@ refuse = "orders are kept"
         ),
         "refuse: refund in w1, because the policy refuses it: ask finance\n"
     );
+
     let listed = policy("check new.toml");
     assert!(listed.contains("ask finance") && listed.contains("orders are kept"), "{listed}");
 }
@@ -73,8 +76,10 @@ fn option_that_would_have_no_effect_is_an_error() {
         "draft --backend api --graphql /graphql -- true",
     ] {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
+
         let output = program.arg("policy").args(line.split(' ')).output().unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
+
         assert!(error.contains("cannot be used with"), "{line}: {error}");
     }
 }

@@ -101,6 +101,7 @@ fn each_optional_expectation_is_compared() {
     let finance = r#"["corp:finance/default"]"#;
     let both = r#"["corp:finance/acme", "corp:security"]"#;
     let large_refund = "expect = 'hold'; context.amount = 21; namespace = 'acme'";
+
     for (input, more, key, actual, wrong) in [
         (DROP, "expect = 'hold'", "approvals_required", "2", "1"),
         (DROP, "expect = 'hold'; below = ['test']", "approvals_required", "1", "2"),
@@ -151,6 +152,7 @@ fn key_that_cannot_apply_is_an_error() {
         (POST, "namespace = 'acme'"),
     ] {
         let (key, _) = setting.split_once(' ').unwrap();
+
         let tests = example(input, &format!("expect = 'refuse'; {setting}"));
         assert_fails(POLICY, &tests, &format!("ci/tests.toml: line 2: {key} applies only"));
     }
@@ -190,6 +192,7 @@ fn failure_names_the_key_that_permits_an_unread_field() {
 #[test]
 fn invalid_test_file_is_an_error() {
     let valid = example(DROP, "expect = 'hold'");
+
     for (tests, message) in [
         (String::new(), "there are no tests"),
         (valid.replace("tests", "test"), "unknown field `test`"),

@@ -248,6 +248,7 @@ mod tests {
             let (mut client, server) = duplex(2 * MAX_CHECKED_BYTES);
             let head = "PUT / HTTP/1.1\r\ncontent-length: 999999\r\n\r\n".to_owned();
             client.write_all((head + &"x".repeat(sent)).as_bytes()).await.unwrap();
+
             let service = service_fn(|request: Request<Incoming>| async {
                 let mut body = RequestBody::new(request.into_body(), Version::HTTP_11);
                 let why = match body.read(None).await {
@@ -257,6 +258,7 @@ mod tests {
                 Ok::<_, Infallible>(Response::new(why))
             });
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), service));
+
             let mut response = String::new();
             let read = timeout(2 * READ_TIMEOUT, client.read_to_string(&mut response)).await;
             assert!(read.is_ok() && response.ends_with(expected), "{response}");

@@ -162,6 +162,7 @@ mod tests {
     #[test]
     fn graphql_operation_succeeds_only_with_data_and_without_errors() {
         use OperationResult::{Failed, Succeeded, Unknown};
+
         for (status, body, expected) in [
             (200, r#"{"data":{"a":true}}"#, Succeeded),
             (200, r#"{"data":{"errors":[1]},"errors":[ ]}"#, Succeeded),

@@ -300,9 +300,11 @@ mod tests {
             Gate::builder("https://a:1").deadline(seconds(3_601)),
             Gate::builder("https://a:1").deadline(Duration::MAX),
         ];
+
         for (index, builder) in refused.into_iter().enumerate() {
             assert!(builder.connect().await.is_err(), "case {index}");
         }
+
         let good = [
             Gate::builder("http://localhost:1"),
             Gate::builder("http://[::1]:1").endpoint("http://127.0.0.1:2"),

@@ -89,11 +89,14 @@ mod tests {
                 expected,
                 "{code:?}"
             );
+
             let is_outage = matches!(code, Code::Internal | Code::Unknown);
             assert_eq!(is_temporary(&Status::new(code, "")), expected || is_outage, "{code:?}");
         }
+
         let later = ErrorDetails::with_retry_info(Some(Duration::from_secs(3)));
         assert!(is_temporary(&Status::with_error_details(Code::ResourceExhausted, "", later)));
+
         let mut broken = Status::permission_denied("transport error");
         broken.set_source(Arc::new(std::io::Error::other("reset")));
         assert!(is_temporary(&broken));

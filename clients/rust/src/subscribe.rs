@@ -332,6 +332,7 @@ mod tests {
     async fn outage_or_message_restarts_the_time_limit_of_a_bad_token() {
         let gate = Gate::builder("http://127.0.0.1:1").connect().await.unwrap();
         let mut subscription = gate.subscribe(WatchApprovalsRequest::default());
+
         for (code, has_received, ends) in [
             (Code::Unauthenticated, false, false),
             (Code::Unavailable, false, false),

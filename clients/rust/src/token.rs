@@ -196,15 +196,19 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         let write = |text: &str| std::fs::write(&path, text).unwrap();
+
         for bad in ["", " \n", "two words", "t\u{e9}"] {
             write(bad);
             Token::open(path.clone()).await.expect_err(bad);
         }
+
         write("one\n");
         let file = Token::open(path.clone()).await.unwrap();
         assert_eq!(file.current().await.unwrap(), "Bearer one");
+
         write("two");
         assert_eq!(file.current().await.unwrap(), "Bearer two");
+
         write("");
         assert_eq!(file.current().await.unwrap(), "Bearer two");
         std::fs::remove_file(&path).unwrap();

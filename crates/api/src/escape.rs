@@ -238,6 +238,7 @@ mod tests {
     fn lines_and_indentation_stay() {
         let sql = "DELETE FROM a\n    WHERE id = 1";
         assert_eq!((prose(sql).as_str(), exact(sql).as_str()), (sql, sql));
+
         for (text, in_prose, as_value) in [
             (
                 "⚠️ l'été : 100\u{202f}%",
@@ -254,6 +255,7 @@ mod tests {
         ] {
             assert_eq!((prose(text).as_str(), exact(text).as_str()), (in_prose, as_value));
         }
+
         let padded = format!("a{}b{}c", " ".repeat(50), "\n".repeat(10));
         assert_eq!(exact(&padded), "a⟨50 spaces⟩b\n⟨9 empty lines⟩\nc");
     }
@@ -277,6 +279,7 @@ mod tests {
             assert_eq!(Visible(text).to_string(), shown);
             assert_eq!(Sentence(shown).to_string(), shown);
         }
+
         assert_eq!(Sentence(" \u{1b}\\ ").to_string(), " \\u{1b}\\ ");
     }
 }

@@ -150,6 +150,7 @@ mod tests {
     #[test]
     fn only_the_declared_decimals_move_the_point() {
         let money = money(&[("USD", 2), ("JPY", 0), ("KWD", 3), ("ISK", 2)]);
+
         for (amount, currency, shown) in [
             ("1999", "USD", "19.99 USD"),
             ("1999", "usd", "19.99 USD"),
@@ -166,6 +167,7 @@ mod tests {
         ] {
             assert_eq!(money.unit(currency).format(amount), shown);
         }
+
         assert_eq!(self::money(&[("ISK", 0)]).unit("ISK").format("500"), "500 ISK");
     }
 

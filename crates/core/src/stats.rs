@@ -199,6 +199,7 @@ mod tests {
             (State::Withdrawn, None, [0, 0, 0, 0, 0, 0, 0, 1]),
         ] {
             let mut t = Tally::default();
+
             t.add(&request(state, decided));
             let counts = [
                 t.approved,

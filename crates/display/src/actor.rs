@@ -179,6 +179,7 @@ mod tests {
                 on_behalf_of: "kim".to_owned(),
                 ..Default::default()
             };
+
             assert_eq!(RowRequester::new(&approval).text(), expected);
             assert!(requester(&approval).contains(subject));
         }

@@ -157,6 +157,7 @@ mod tests {
     #[test]
     fn hints_need_clear_figures() {
         let decision_median = Some(Duration { seconds: 4, nanos: 0 });
+
         for ([approved, denied, expired, used, unused, failed], expected) in [
             (
                 [412, 0, 0, 412, 0, 0],

@@ -182,17 +182,22 @@ mod tests {
             let StatusLine { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
             [word, by.name(), &note].join("|")
         };
+
         let mut approval = Approval { expire_time: at(720), ..Default::default() };
         approval.set_state(ApprovalState::Pending);
         assert_eq!(summary(&approval), "pending||12 min left");
+
         approval.approvals_required = 2;
         assert_eq!(summary(&approval), "pending||0 of 2 approvals, 12 min left");
         assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "pending, 12 min left");
+
         approval.set_state(ApprovalState::Approved);
         assert_eq!(summary(&approval), "approved||it can run once, 12 min left");
+
         approval.set_state(ApprovalState::Consumed);
         approval.closed_by = "tokens:backend".to_owned();
         assert_eq!(summary(&approval), "used|tokens:backend|result: not reported");
+
         approval.set_result(OperationResult::Failed);
         assert_eq!(summary(&approval), "used|tokens:backend|result: failed");
         assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "used");

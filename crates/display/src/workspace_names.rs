@@ -148,6 +148,7 @@ mod tests {
                 context: proto::context::object(&Context::from_canonical(context)).ok(),
                 ..Approval::default()
             };
+
             assert_eq!(title_with_label(&approval, "prod (Shop)"), expected);
             assert_eq!(title_with_label(&approval, "prod"), title);
         }

@@ -350,6 +350,7 @@ mod tests {
             "context": "{}", "request_hash": "aa".repeat(32), "denial_hash": "bb".repeat(32), "series_hash": "cc".repeat(32),
             "budget_excess": {"budget": "refunds", "cause": "sum", "used": "190", "max_total": "200", "amount": "15",
                 "since": "1970-01-01T04:00:00Z"}}});
+
         let [request, denial, series] = ["aa", "bb", "cc"].map(|byte| byte.repeat(32));
         let expected = format!(
             "corp:7 requested refund in w1 for sam: late
@@ -371,6 +372,7 @@ policy digest: 00ff
 expires undecided at 1970-01-01 01:00:00 UTC
 approval id: 00000000-0000-0000-0000-000000000007"
         );
+
         assert_eq!(printed(&leaf, private), expected);
     }
 

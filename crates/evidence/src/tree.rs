@@ -248,8 +248,10 @@ mod tests {
             let mut frontier = Frontier::default();
             let tiles = frontier.append(leaves.iter().copied());
             let root = root_of(&leaves);
+
             assert_eq!(frontier.root(), root, "{size}");
             assert_eq!(tiles.root(0..size), Some(root));
+
             for index in
                 [0, 1, 14, 15, 16, 255, 256, size / 2, size - 1].into_iter().filter(|i| *i < size)
             {
@@ -261,6 +263,7 @@ mod tests {
                     "{index} of {size}"
                 );
                 assert_ne!(root_from_proof(leaf, index + 1, size, &path), Some(root));
+
                 let needed = Tiles::for_proof(index, size);
                 let few = tiles.0.iter().filter(|(id, _)| needed.contains(id));
                 let few = Tiles(few.map(|(id, row)| (*id, row.clone())).collect());
@@ -275,6 +278,7 @@ mod tests {
         let leaves = leaves(4_200);
         let mut stored = Tiles::default();
         let mut size = 0;
+
         for to in SIZES {
             let tile_ids = Frontier::tile_ids(size);
             let known = tile_ids.iter().map(|id| (*id, stored.0[id].clone())).collect();
@@ -282,6 +286,7 @@ mod tests {
             let changed = frontier.append(leaves[size as usize..to as usize].iter().copied());
             stored.0.extend(changed.0);
             size = to;
+
             assert_eq!(frontier.root(), root_of(&leaves[..to as usize]));
             for older in SIZES.into_iter().filter(|older| *older <= to) {
                 assert_eq!(stored.root(0..older), Some(root_of(&leaves[..older as usize])));

@@ -238,6 +238,7 @@ mod tests {
             (json!({"sql": "UPDATE a SET\n  b: old"}), "sql"),
         ] {
             let after: Value = before.to_string().replace("old", "new").parse().unwrap();
+
             assert_eq!(paths(before, after), [expected, expected]);
         }
     }

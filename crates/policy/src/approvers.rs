@@ -284,6 +284,7 @@ mod tests {
     fn owner_is_a_self_approver_only_if_their_approval_is_enough() {
         let policy = policy("principals = [\"passkeys:alice\", \"passkeys:bob\"]", "");
         let path = [WorkspaceId::parse("w1").unwrap()];
+
         for (requester, self_approval, quorum, expected) in [
             ("tokens:backend alice", true, 1, Some("passkeys:alice")),
             ("tokens:backend alice", false, 1, None),
@@ -295,6 +296,7 @@ mod tests {
                 request.self_approval = self_approval;
                 request.approvals_required = quorum;
             });
+
             let found = policy.self_approver(&approval, &path);
             assert_eq!(found.as_ref().map(|actor| actor.principal.as_str()), expected);
         }
@@ -318,6 +320,7 @@ mod tests {
         const THREE: &str = "principals = [\"corp:alice\", \"corp:bob\", \"corp:carol\"]";
         const GROUP: &str = "groups = [\"corp:admins\"]";
         let one = Some("2 must approve, but the policy names only 1 person who can");
+
         for (approvers, requester, expected) in [
             (TWO, "tokens:backend", None),
             (TWO, "tokens:backend sam", None),
@@ -331,6 +334,7 @@ mod tests {
             let policy = policy(approvers, "");
             let approval = request(requester)
                 .with_request(|request| request.policy_digest = policy.digest.clone());
+
             let blocked_reason = policy.blocked_reason(
                 &approval,
                 slice::from_ref(&approval.request.operation.workspace_id),
@@ -375,9 +379,11 @@ mod tests {
             let starts = warnings.iter().filter_map(|one| one.message.split(" of the").next());
             starts.collect::<Vec<_>>().join(", ")
         };
+
         let all = "workspaces = [\"*\"]\nactions = [\"*\"]";
         assert_eq!(found("", all), "");
         assert_eq!(found("principals = [\"tokens:proxy\"]", all), "nobody may request PUT /a");
+
         let elsewhere = "workspaces = [\"sam\"]\nactions = [\"*\"]";
         assert_eq!(found("", elsewhere), "nobody may approve PUT /a");
     }
@@ -388,6 +394,7 @@ mod tests {
         const TWO: &str = "principals = [\"corp:alice\", \"corp:bob\"]";
         const THREE: &str = "principals = [\"corp:alice\", \"corp:bob\", \"corp:carol\"]";
         let own = "self_approval = true";
+
         for (approvers, more, is_found) in [
             (TWO, "", true),
             // Only the backend calls, and users may approve its requests for them.

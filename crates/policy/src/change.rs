@@ -122,6 +122,7 @@ mod tests {
             request.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
         });
         let removed = Refused("the action is no longer listed".to_owned());
+
         for (text, expected) in [
             ("[actions.delete_workspace]", [None, None]),
             (

@@ -193,6 +193,7 @@ mod tests {
             let captures = pattern.captures(&Principal::parse(group).unwrap())?;
             Some(format!("{} {}", captures.namespace?, captures.workspace?))
         };
+
         assert_eq!(captured("app:lead/org_2NxY7/team/a").unwrap(), "org_2NxY7 team/a");
         for group in [
             "app:lead/*/w1",

@@ -243,6 +243,7 @@ backends.api.graphql.path = "/graphql"
 backends.api.graphql.rules = [{ field = "mutation drop*", refuse = "no field" }]
 "#;
         let policy = file::parse(text).unwrap();
+
         for (request, expected) in [
             (r#"{"backend":"api","method":"DELETE","path":"/orders"}"#, Some("no route")),
             (r#"{"backend":"api","method":"DELETE","path":"/users"}"#, None),

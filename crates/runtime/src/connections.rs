@@ -194,6 +194,7 @@ mod tests {
             [(); 4].map(|()| connections.slot().expect("room for four"));
         let _call = calls.connection().busy();
         drop(called.connection().busy());
+
         let mut callers = Vec::new();
         for (evicted, why) in
             [(&silent, "nobody has been let in, for longest"), (&young, "nobody has been let in")]
@@ -205,8 +206,10 @@ mod tests {
             assert!(is_closed(evicted), "{why}");
         }
         assert!(!is_closed(&called), "somebody has been let in on it");
+
         let last = connections.slot().expect("room is made");
         assert!(is_closed(&called));
+
         let _call_too = last.connection().busy();
         assert!(connections.slot().is_none(), "everybody calls");
         assert!(!is_closed(&calls) && !is_closed(&last));
@@ -235,8 +238,10 @@ mod tests {
         let slot = connections.slot().unwrap();
         let busy = slot.connection().busy();
         let busy_too = slot.connection().busy();
+
         drop(busy);
         assert!(connections.open.lock().idle.is_empty(), "it is still in use");
+
         drop(slot);
         drop(busy_too);
         let released = || {
@@ -244,6 +249,7 @@ mod tests {
             (open.count, open.idle.len())
         };
         assert_eq!(released(), (0, 0));
+
         drop(connections.slot().unwrap());
         assert_eq!(released(), (0, 0));
     }

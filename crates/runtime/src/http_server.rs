@@ -86,6 +86,7 @@ mod tests {
             started.send(ended).unwrap();
             std::future::pending::<()>().await;
         };
+
         let limits = HttpLimits {
             connections: 8,
             max_connection_age: Duration::from_hours(1),
@@ -97,8 +98,10 @@ mod tests {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
         tokio::spawn(serve(socket, Router::new().route("/", get(endless)), limits));
+
         client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         let ended = handlers.recv().await.unwrap();
+
         drop(client);
         assert!(timeout(Duration::from_mins(1), ended).await.is_ok());
     }

@@ -133,19 +133,23 @@ mod tests {
     #[test]
     fn user_is_read_from_jwt_header_or_certificate() {
         let payload = |sub| Value { kind: Some(Kind::StructValue(object(&[("sub", text(sub))]))) };
+
         let one = attributes(&[("payload", payload("sam")), ("status", text("ok"))]);
         assert_eq!(name("jwt:sub", &one).as_deref(), Ok("sam"));
         assert_eq!(name("header:X-User", &one).as_deref(), Ok("sam"));
         assert_eq!(name("nobody", &one).as_deref(), Ok(""));
         assert_eq!(name("certificate", &one).as_deref(), Ok("spiffe://example.org/sam"));
+
         let two = attributes(&[("a", payload("sam")), ("b", payload("alex"))]);
         assert!(name("jwt:sub", &two).is_err(), "it could be either");
         for source in ["jwt:email", "header:x-other"] {
             assert!(name(source, &one).is_err(), "{source}");
         }
+
         for source in ["jwt:sub", "certificate"] {
             assert!(name(source, &AttributeContext::default()).is_err(), "{source}");
         }
+
         for source in ["", "jwt", "jwt:", "header:", "sub"] {
             assert!(UserSource::try_from(source.to_owned()).is_err(), "{source}");
         }

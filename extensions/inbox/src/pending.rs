@@ -90,8 +90,10 @@ mod tests {
         approval.status.verdicts = vec![verdict; 18];
         let view = ApprovalView { approval, annotations: Default::default() };
         let policy = approval_policy::file::parse("[actions.delete_workspace]\n").unwrap();
+
         let mut pending = PendingRequests::new(String::new());
         pending.add(std::iter::repeat_n(view, 20), &policy);
+
         assert_eq!((pending.approvals.len(), pending.omitted), (14, 6));
     }
 }

@@ -215,6 +215,7 @@ mod tests {
     fn each_kind_has_its_own_keys() {
         assert_eq!(checked(WEBHOOK), Ok(()));
         assert_eq!(checked(MAIL), Ok(()));
+
         for (text, why) in [
             (WEBHOOK.replace("keys_file = \"keys\"\n", ""), "needs keys_file"),
             (WEBHOOK.replace("webhook", "slack"), "has keys_file"),
@@ -231,6 +232,7 @@ mod tests {
             let error = checked(&text).expect_err(why);
             assert!(error.to_lowercase().contains(why), "{error}");
         }
+
         let twice = [WEBHOOK, MAIL].map(|text| endpoint(&text.replace("\"mail\"", "\"audit\"")));
         let twice = twice.map(|endpoint| endpoint.unwrap());
         assert!(check(&twice).unwrap_err().to_string().contains("two endpoints"));

@@ -315,6 +315,7 @@ mod tests {
             path: path[2..].into(),
             origin: path[..].into(),
         };
+
         let escalations = "events = ['ESCALATED']";
         for (workspace, events, expected) in [
             ("ws-1", "", true),
@@ -330,6 +331,7 @@ mod tests {
             let is_sent = chat(workspace, events).subscribes_to(&timed, &logged);
             assert_eq!(is_sent, expected, "{workspace} {events}");
         }
+
         let immediate = Event { time: created, ..timed };
         assert!(!chat("ws-1", "").subscribes_to(&immediate, &logged));
     }

@@ -88,6 +88,7 @@ mod tests {
     #[test]
     fn person_is_spared_only_if_the_policy_shows_that_they_are_uninvolved() {
         let policy = approval_policy::file::parse(POLICY).unwrap();
+
         for (person, ancestor, owner, is_notified) in [
             ("bob", "hr", "sam", false),
             ("carol", "web", "sam", false),
@@ -104,6 +105,7 @@ mod tests {
                 request.operation.on_behalf_of = OnBehalfOf::parse(owner).ok();
                 request.escalate_after = [SignedDuration::from_mins(30)].into();
             });
+
             let later = approval.request.create_time + SignedDuration::from_hours(1);
             let requested = Event {
                 kind: EventKind::Requested,
@@ -116,6 +118,7 @@ mod tests {
                 passkeys: Vec::new(),
             };
             let reminder = Event { kind: EventKind::Escalated, time: later, ..requested.clone() };
+
             assert!(is_reminder(&reminder));
             for event in [requested, reminder] {
                 let gets = recipient.gets(&event, &path, &[], &policy);

@@ -211,9 +211,11 @@ mod tests {
             (&["", "actions = ['pay']; namespaces = ['acme']"], &["deploy in the namespace acme"]),
             (&["actions = ['*']"], &[]),
         ];
+
         for (chats, expected) in cases {
             let mut endpoints: Vec<_> = chats.iter().map(|keys| endpoint("slack", keys)).collect();
             endpoints.push(endpoint("webhook", ""));
+
             let warnings = routing_warnings(&endpoints, &policy);
             assert_eq!(warnings.len(), expected.len(), "{chats:?}: {warnings:?}");
             for (warning, part) in warnings.iter().zip(expected) {

@@ -193,9 +193,11 @@ mod tests {
             path,
             origin,
         };
+
         let endpoints = endpoints();
         let notified =
             endpoints.iter().filter(|one| one.subscribes_to_stop(&logged, &Default::default()));
+
         assert_eq!(notified.count(), 2);
     }
 
@@ -203,6 +205,7 @@ mod tests {
     fn request_reaches_every_topic_unless_its_owner_has_one() {
         let policy = file::parse(POLICY).unwrap();
         let endpoints = endpoints();
+
         for (owner, expected) in
             [(None, [true, true]), (Some("carol"), [true, true]), (Some("alice"), [true, false])]
         {
@@ -221,6 +224,7 @@ mod tests {
                 note: None,
                 passkeys: Vec::new(),
             };
+
             let recipients = endpoints.iter().filter_map(|one| one.recipient.as_ref());
             let team = ["alice", "bob"].map(person);
             let gets: Vec<bool> =

@@ -179,6 +179,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("url"), "postgres://in-the-file").unwrap();
         let given = |key: &str, value: &str| vec![(format!("DATABASE__{key}"), value.to_owned())];
+
         for (written, overrides, expected) in [
             ("url = \"x\"", given("URL_FILE", "url"), ["postgres://in-the-file", ""]),
             ("url_file = \"nowhere\"", given("URL", "y"), ["y", ""]),
@@ -198,6 +199,7 @@ mod tests {
             assert_eq!(database.owner_url().as_deref(), Ok(expected[0]), "{written}");
             assert_eq!([database.url, database.notify_url], expected, "{written}");
         }
+
         let both = [given("URL", "y"), given("URL_FILE", "url")].concat();
         let error = Config::read(&dir.path().join("a.toml"), both).expect_err("which of them?");
         assert!(error.contains("both"), "{error}");

@@ -142,6 +142,7 @@ mod tests {
     #[test]
     fn keys_come_from_a_file_or_over_tls() {
         let source = |jwks: &str| issuer(&format!("jwks = \"{jwks}\"")).map(|issuer| issuer.jwks);
+
         for url in [
             "https://login.example.com/keys",
             "http://127.0.0.1:8080/keys",
@@ -150,7 +151,9 @@ mod tests {
         ] {
             assert!(matches!(source(url), Ok(JwksSource::Url(_))), "{url}");
         }
+
         assert_eq!(source("keys.json"), Ok(JwksSource::File("keys.json".into())));
+
         for refused in [
             "",
             "http://login.example.com/keys",
@@ -181,9 +184,11 @@ mod tests {
             let issuers = issuers.iter().map(|(name, one)| ((*name).to_owned(), (*one).clone()));
             check(&issuers.collect())
         };
+
         assert_eq!(checked(&[("corp", &one), ("partner_2-b", &other)]), Ok(()));
         let same = checked(&[("corp", &one), ("partner", &one)]).expect_err("the same issuer");
         assert!(same.contains("corp") && same.contains("partner"), "{same}");
+
         for name in
             ["tokens", "mtls", "passkeys", "database", "", "Corp", "a:b", "a b", &"a".repeat(64)]
         {

@@ -128,6 +128,7 @@ fn two_values_have_one_canonical_form_only_if_they_are_the_same() {
 fn context_is_accepted_only_within_the_limits() {
     let long = (texts(), 0..40usize).prop_map(|(text, times)| Value::from(text.repeat(times)));
     let cases = vec((texts(), prop_oneof![3 => json(), 1 => long]), 0..4);
+
     run("limits of contexts", &["taken", "refused"], cases, |members| {
         let members: Map<String, Value> = members.into_iter().collect();
         let whole = Value::Object(members.clone());
@@ -135,6 +136,7 @@ fn context_is_accepted_only_within_the_limits() {
         let is_within_limits = form.len() <= CONTEXT_BYTES
             && levels(&whole) <= CONTEXT_LEVELS
             && largest(&whole) <= LARGEST_INTEGER;
+
         match Context::new(members) {
             Ok(context) => {
                 prop_assert!(is_within_limits);

@@ -87,6 +87,7 @@ fn members(object: prost_types::Struct) -> Map<String, serde_json::Value> {
 fn approvers_are_shown_the_context_that_was_requested() {
     run("contexts", &["taken", "refused", "too long"], contexts(), |given| {
         let (expressible, levels) = all(given.fields.values());
+
         let good = expressible && levels <= CONTEXT_LEVELS;
         match context(&given.clone().into()) {
             Ok(taken) => {
@@ -120,6 +121,7 @@ fn corrupted_context_is_refused_or_decodes_as_with_prost() {
         |(given, mutations)| {
             let mut message = Struct::default();
             let bytes = mutate(&given.encode_to_vec(), &mutations);
+
             let Ok(read) = message
                 .merge(bytes.as_slice())
                 .map_err(drop)

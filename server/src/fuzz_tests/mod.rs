@@ -355,6 +355,7 @@ impl FieldValue {
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
     let harness = Harness::new();
     let calls = calls();
+
     assert_eq!(calls.len(), 21);
     for call in &calls {
         assert_eq!(
@@ -364,6 +365,7 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
             call.path
         );
     }
+
     let cases = (any::<Index>(), vec(given(), 0..5), few_mutations());
     let check = |(call, given, mutations): (Index, Vec<FieldValue>, Vec<_>)| -> CaseResult {
         let call = call.get(&calls);
@@ -373,6 +375,7 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
             fields.entry(field).or_default().extend(bytes);
         }
         let with = |fields: &[&[u8]]| [&call.valid_request[..], &fields.concat()].concat();
+
         let whole = with(&fields.values().map(Vec::as_slice).collect::<Vec<_>>());
         let invalid_fields = harness.invalid_fields(&call.path, &mutate(&whole, &mutations))?;
         if invalid_fields.is_empty() {
@@ -382,6 +385,7 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
         if !mutations.is_empty() || request(&invalid_fields) {
             return Ok(if request(&invalid_fields) { "not decoded" } else { "refused" });
         }
+
         for bytes in fields.values() {
             for field in harness.invalid_fields(&call.path, &with(&[bytes]))? {
                 // Whether these two are valid depends on the namespace and on the decision.
@@ -398,6 +402,7 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
         }
         Ok("refused")
     };
+
     run("requests", &["passed", "refused", "not decoded"], cases, check);
 }
 
@@ -415,6 +420,7 @@ fn malformed_body_gets_a_valid_status() {
         (vec(any::<u8>(), 0..20), 2..4usize)
             .prop_map(|(message, times)| framed(&message).repeat(times)),
     ];
+
     run("bodies", &["refused"], (any::<Index>(), frame), |(call, body)| {
         let MethodSpec { path, .. } = call.get(&calls);
         Ok(if harness.examine(path, body)?.is_empty() { "passed" } else { "refused" })

@@ -194,6 +194,7 @@ fn invalid_input_reports_every_violation() {
             })
             .collect(),
     );
+
     let details = details(&error);
     let reported: Vec<(&str, &str)> = details
         .bad_request()
@@ -202,6 +203,7 @@ fn invalid_input_reports_every_violation() {
         .iter()
         .map(|v| (v.field.as_str(), v.description.as_str()))
         .collect();
+
     assert_eq!(reported, violations);
     for (field, description) in violations {
         assert!(error.to_string().contains(&format!("{field} {description}")));
@@ -256,6 +258,7 @@ fn errors_with_different_remedies_have_different_reasons() {
         // The named approval is closed.
         vec![Error::NotApproved(State::Consumed), Error::Cancelled(CancelCause::Restore)],
     ];
+
     for one in examples() {
         for other in examples().into_iter().filter(|other| *other != one) {
             let is_same = same_remedy.iter().any(|all| all.contains(&one) && all.contains(&other));
@@ -277,6 +280,7 @@ fn error_documentation_matches_the_code() {
         }
         name
     };
+
     let sent: BTreeSet<[String; 4]> = examples()
         .iter()
         .map(|error| {
@@ -286,6 +290,7 @@ fn error_documentation_matches_the_code() {
             [name(to_status(error.clone()).code()), reason(error), metadata, retry.to_owned()]
         })
         .collect();
+
     let text = include_str!("../../../docs/reference/errors.md");
     let rows = text.lines().filter(|line| line.starts_with("| `"));
     let described: BTreeSet<[String; 4]> = rows
@@ -295,5 +300,6 @@ fn error_documentation_matches_the_code() {
             std::array::from_fn(|_| cells.next().unwrap())
         })
         .collect();
+
     assert_eq!(described, sent);
 }

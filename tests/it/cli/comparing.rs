@@ -36,6 +36,7 @@ async fn requests_that_were_over_budget_never_count_as_unchanged() {
     for order in ["a", "b", "c", "d", "e"] {
         backend.ask(refund("w1", order, 20)).await.unwrap();
     }
+
     for (old, new, treatment, summary) in [
         ("= 50", "= 1000", WHILE_IT_LASTS, "0 of 2 recorded requests"),
         ("= 50", "= 10", "1 approval", "2 of 2 recorded requests"),

@@ -22,6 +22,7 @@ async fn config_is_accepted_before_between_and_after_the_commands() {
 #[tokio::test]
 async fn only_commands_that_change_no_data_use_the_configuration_of_dev() {
     let dir = tempfile::tempdir().unwrap();
+
     for (name, file) in [
         ("audit", "of-dev.toml"),
         ("health", "of-dev.toml"),

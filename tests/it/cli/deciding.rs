@@ -167,10 +167,12 @@ async fn late_denial_says_that_it_was_not_recorded_and_how_to_revoke() {
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     let deny = |name| ["deny", name, "--reason", "no"];
+
     let mut during_prompt = alice.types(&deny(&approval.id));
     during_prompt.shows(PROMPT).await;
     bob.approve(&approval.id).await;
     during_prompt.types("y\n");
+
     let revoke = format!("approvalctl revoke {}", approval.id);
     for terminal in [during_prompt, alice.types(&deny(&approval.id)), alice.types(&deny("w1"))] {
         let (code, screen) = terminal.ends().await;
@@ -279,6 +281,7 @@ async fn the_requester_withdraws_a_pending_request() {
 #[tokio::test]
 async fn a_long_context_is_paged_and_the_question_repeats_the_operation() {
     let Fixture { server, .. } = Fixture::new().await;
+
     let number = |kind| Value { kind: Some(kind) };
     let ids = vec![number(Kind::NumberValue(1.0)); 32_000];
     let fields = [
@@ -288,18 +291,22 @@ async fn a_long_context_is_paged_and_the_question_repeats_the_operation() {
     let context = Some(approval_client::proto::Struct::from(Struct { fields: fields.into() }));
     let request = RequireApprovalRequest { context, ..request("w1", "delete_workspace") };
     let approval = asked(&server, request).await;
+
     let alice = Person::of("alice", server.address);
     let mut terminal = alice.types_within(24, &["approve", &approval.id]);
     for key in ["\n", "q\n"] {
         terminal.shows("more lines: Enter shows them, q skips them -- ").await;
         terminal.types(key);
     }
+
     let first_screen = terminal.screen.split("more lines").next().unwrap();
     assert!(first_screen.contains("Deletes a workspace"), "{first_screen}");
+
     terminal.shows("? [y/N] ").await;
     let words: Vec<&str> = terminal.screen.split_whitespace().collect();
     let question = r#"Approve: Delete workspace w1 with {"ids": [32000 items], "name": "prod"} requested by tokens:backend?"#;
     assert!(words.join(" ").contains(question), "{}", terminal.screen);
+
     terminal.types("n\n");
     assert_eq!(terminal.ends().await.0, Some(1));
 }
@@ -322,19 +329,23 @@ async fn no_line_is_wider_than_the_terminal() {
         },
     )
     .await;
+
     let alice = Person::of("alice", server.address);
     let mut asked = alice.types_within(10_000, &["approve", &approval.id]);
     asked.shows("? [y/N] ").await;
     asked.types("n\n");
     let mut screens = vec![asked.ends().await.1];
+
     for command in [&["show", &approval.id][..], &["pending"], &["list"]] {
         let (code, screen) = alice.types_within(10_000, command).ends().await;
         assert_eq!(code, Some(0), "{screen}");
         screens.push(screen);
     }
+
     let mut watch = alice.types_within(10_000, &["watch"]);
     watch.shows(" left\r\n").await;
     screens.push(watch.screen.clone());
+
     for screen in screens {
         assert!(screen.contains("Delete workspace"), "{screen}");
         for line in screen.split("\r\n") {
@@ -349,6 +360,7 @@ async fn no_line_is_wider_than_the_terminal() {
             assert!(styled.chars().count() <= 80, "{line:?} in {screen}");
         }
     }
+
     // Lines are not wrapped for a pipe.
     let piped = alice.runs(&["show", &approval.id]).await;
     assert!(piped.out.lines().any(|line| line.len() > 5_000), "{piped:?}");
@@ -359,18 +371,23 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
     let Fixture { server, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
     assert_eq!(alice.runs(&["stops"]).await.out, "nothing is stopped in the namespace default\n");
+
     let mut terminal = alice.types(&["stop", "--workspace", "w1"]);
     terminal.shows("Reason to stop everything in w1 in the namespace default: ").await;
     terminal.types("an agent runs wild\n");
     terminal.shows("stopped: everything in w1").await;
+
     let listed = alice.runs(&["stops"]).await.out;
     for shown in ["everything in w1", "tokens:alice", "an agent runs wild"] {
         assert!(listed.contains(shown), "{listed}");
     }
+
     let second = alice.runs(&["stop", "--reason", "to be safe"]).await;
     assert_eq!(second.out, "stopped: everything in the namespace default\n", "{second:?}");
+
     let which = alice.runs(&["resume", "--reason", "it is off"]).await;
     assert_eq!(which.code, Some(2), "{which:?}");
+
     let listed = alice.runs(&["stops"]).await.out;
     let ids = listed.lines().skip(1).map(|line| line.split(' ').next().unwrap());
     let ids: Vec<&str> = ids.collect();
@@ -378,6 +395,7 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
     let remaining =
         "ended the stop of everything in w1 in the namespace default, but these stops remain:";
     assert!(first.out.starts_with(remaining), "{first:?}");
+
     let only = alice.runs(&["resume", "--reason", "it is off"]).await;
     assert_eq!(only.out, "resumed: everything in the namespace default\n", "{only:?}");
 }

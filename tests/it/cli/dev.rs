@@ -107,6 +107,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
         policy.unwrap().into_inner().digest
     };
     let before = digest().await;
+
     let file = dev.dir.join("policy.toml");
     let policy = std::fs::read_to_string(&file).unwrap();
     let action = r#"
@@ -114,6 +115,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
 "#;
     std::fs::write(&file, policy + action).unwrap();
     send_signal(&dev.child, Signal::SIGHUP);
+
     eventually("the policy is reloaded", async || digest().await != before).await;
 }
 
@@ -126,14 +128,17 @@ async fn dev_exits_when_its_terminal_closes() {
         crate::program::SERVER,
         dir.display()
     );
+
     // `script` gives it a terminal, which ends with `script`.
     let mut terminal = tokio::process::Command::new("script");
     terminal.args(["-qefc", &dev, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut terminal = terminal.kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(terminal.stdout.take().unwrap()).lines();
     while !lines.next_line().await.unwrap().unwrap().starts_with("Ctrl-C") {}
+
     let postgres = dir.join("postgres/data/postmaster.pid");
     assert!(postgres.exists());
+
     terminal.kill().await.unwrap();
     eventually("PostgreSQL has stopped", async || !postgres.exists()).await;
     std::fs::remove_dir_all(dir).unwrap();
@@ -155,9 +160,11 @@ request = "POST /restart/{workspace_id}"
 action = "restart"
 "#;
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + restarts).unwrap();
+
     let mut command = bare(&["policy", "explain", "POST", "/restart/w1"]);
     let output = command.current_dir(&dev.dir).output().await.unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+
     assert!(text.starts_with("allow: restart in w1, within a budget"), "{text}");
 }
 
@@ -180,6 +187,7 @@ async fn commands_that_read_work_with_the_environment_of_dev() {
     let approval =
         dev.caller("workspace-server").await.require_pending_id("w1", "delete_workspace").await;
     let elsewhere = tempfile::tempdir().unwrap();
+
     let script = format!("{}\napproval-authority receipt {approval}", dev.environment());
     let wait = Wait::until("the events are signed");
     loop {
@@ -192,6 +200,7 @@ async fn commands_that_read_work_with_the_environment_of_dev() {
         assert!(String::from_utf8_lossy(&ran.stderr).contains("no signed events"), "{ran:?}");
         wait.pause().await;
     }
+
     let checks = "approval-authority health && approval-authority passkeys list";
     let mut shell = tokio::process::Command::new("bash");
     shell.args(["-c", &format!("{}\n{checks}", dev.environment())]).current_dir(elsewhere.path());
@@ -245,6 +254,7 @@ async fn mistake_in_the_extra_configuration_names_that_file() {
         [auth.jwt.app]
         isuer = "me"
 "#;
+
     for (extra, expected) in [
         ("\n[auth.jwt.app\n", "extra.toml: line 2: "),
         ("\n\n[server]\n", "extra.toml: line 3: "),
@@ -254,6 +264,7 @@ async fn mistake_in_the_extra_configuration_names_that_file() {
         let mut command = program();
         command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir", "data"]);
         command.args(["--extra-config", "extra.toml"]).current_dir(dir.path());
+
         let ran = run(command).await;
         assert!(ran.err.contains(expected) && !ran.err.contains("dev.toml"), "{ran:?}");
     }

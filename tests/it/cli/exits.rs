@@ -141,6 +141,7 @@ async fn requester_can_use_the_id_that_it_was_given() {
 async fn a_token_is_required_and_is_never_an_argument_or_printed() {
     let Fixture { server, .. } = Fixture::new().await;
     let address = server.address.to_string();
+
     let with = |variables: &[(&str, &str)], arguments: &[&str]| {
         let mut command = bare(arguments);
         command.env("APPROVAL_AUTHORITY_SERVER", &address);
@@ -149,10 +150,12 @@ async fn a_token_is_required_and_is_never_an_argument_or_printed() {
         command.envs(variables);
         run(command)
     };
+
     let token = ("TOKEN", "alice-token-for-tests");
     let none = with(&[], &["pending"]).await;
     assert_eq!(none.code, Some(4), "{none:?}");
     assert!(none.err.contains("--token-file"), "{none:?}");
+
     // The commands ignore the server's configuration.
     let of_the_server = ("DATABASE__URL", "postgres://nowhere");
     for arguments in [&["pending"][..], &["pending", "--output", "json"], &["show", "ffffffff"]] {
@@ -160,16 +163,20 @@ async fn a_token_is_required_and_is_never_an_argument_or_printed() {
         assert_ne!(ran.code, Some(4), "{ran:?}");
         assert!(!ran.out.contains(token.1) && !ran.err.contains(token.1), "{ran:?}");
     }
+
     let acme = with(&[token, ("NAMESPACE", "acme")], &["pending"]).await;
     assert_eq!(acme.code, Some(0), "{acme:?}");
+
     let wrong = with(&[("TOKEN", "nobody-knows-this-token")], &["pending"]).await;
     assert_eq!(wrong.code, Some(4), "{wrong:?}");
     assert!(!wrong.err.contains("nobody-knows"), "{wrong:?}");
+
     for broken in ["/nowhere", "/dev/null"] {
         let ran = with(&[token, ("TOKEN_FILE", broken)], &["pending"]).await;
         assert_eq!(ran.code, Some(4), "{ran:?}");
         assert!(ran.err.contains(broken), "{ran:?}");
     }
+
     let alice = Token::of("alice");
     let file = alice.path().display().to_string();
     let ran =

@@ -196,8 +196,10 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
         set_clock(&database, time).await;
         use_budget(&backend, refund("w1", order, 1)).await;
     }
+
     let day = SignedDuration::from_hours(24);
     database.store().prune_log(&Namespace::default_namespace(), day).await.unwrap();
+
     let warning =
         "This period is incomplete: retention has deleted records up to 2100-03-01 12:00:00 UTC.\n";
     for (period, expected) in [
@@ -222,13 +224,16 @@ async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() 
         let order = format!("{n}-{}", "x".repeat(60_000));
         backend.ask(refund("w1", &order, amount)).await.unwrap();
     }
+
     let file = tempfile::NamedTempFile::new().unwrap();
     let viewer = Person::of("viewer", server.address);
     let list = viewer.command(&["list", "--output", "csv"]);
     let mut shell = Command::new("sh");
     shell.args(["-c", r#""$@" > "$0""#]).arg(file.path());
     shell.arg(list.as_std().get_program()).args(list.as_std().get_args());
+
     let (code, screen) = Terminal::start(shell).ends().await;
+
     assert_eq!(code, Some(0), "{screen}");
     assert!(screen.matches("rows exported").count() > 1, "{screen}");
     assert!(screen.trim_end().ends_with("rows exported: 20"), "{screen}");

@@ -41,6 +41,7 @@ async fn every_command_has_an_example_in_its_help() {
     for (program, start) in PROGRAMS {
         let mut left = vec![Vec::<String>::new()];
         let mut seen = 0;
+
         while let Some(command) = left.pop() {
             let arguments: Vec<&str> =
                 command.iter().map(String::as_str).chain(["--help"]).collect();
@@ -49,10 +50,12 @@ async fn every_command_has_an_example_in_its_help() {
             left.extend(
                 below.iter().map(|name| [&command[..], std::slice::from_ref(name)].concat()),
             );
+
             let example = format!("\n  {program} {}", command.join(" "));
             assert!(!below.is_empty() || help.contains(&example), "{command:?}: {help}");
             seen += 1;
         }
+
         assert!(seen >= 15, "{program} has {seen} commands");
     }
 }
@@ -98,8 +101,10 @@ const COMPLETIONS: &[(&str, &str)] = &[
 async fn bash_completes() {
     let script = run(bare(&["completions", "bash"])).await;
     assert_eq!(script.code, Some(0), "{script:?}");
+
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("script"), script.out).unwrap();
+
     // As bash does it where Tab is pressed: the name of the program, the word, and the one before
     // it.
     let ask = r#"source ./script; COMP_WORDS=(approvalctl "$@"); COMP_CWORD=$#

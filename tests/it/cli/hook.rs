@@ -197,6 +197,7 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
     let session = Session::start().await;
     let list = call("ls", "t");
     let write = tool_call("Write", json!({ "file_path": "a", "command": "ls" })).to_string();
+
     for (input, code, message) in [
         (list.clone(), 0, ""),
         (list.must_replace("/srv", ""), 2, "`cwd` is empty"),
@@ -228,6 +229,7 @@ async fn tool_option_selects_other_tools_but_no_shell_commands() {
     let session = Session::start().await;
     let arguments = ["--user", "sam", "--tool", "^Write$|^mcp__", "--rules", TEAM_RULES];
     let arguments = [&["hook", "--workspace", "prod", "--wait", "0s"], &arguments[..]].concat();
+
     for (tool, command, action) in [
         ("Read", "terraform", None),
         ("Bash", "Write", None),
@@ -238,6 +240,7 @@ async fn tool_option_selects_other_tools_but_no_shell_commands() {
         let call = tool_call(tool, json!({ "command": command })).to_string();
         let ran = hook(session.agent.command(&arguments), &call).await;
         assert_eq!(ran.code, Some(if action.is_some() { 2 } else { 0 }), "{tool}: {ran:?}");
+
         let Some(action) = action else { continue };
         let newest = session.alice.newest().await;
         assert_eq!((newest.action.as_str(), newest.on_behalf_of.as_str()), (action, "sam"));
@@ -329,6 +332,7 @@ async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
 #[tokio::test]
 async fn hook_test_explains_a_command_offline() {
     let mut printed = String::new();
+
     for (arguments, code) in [
         (&["rm -rf dist"][..], 0),
         (&["--skip", "infra-apply", "terraform apply"], 0),
@@ -342,6 +346,7 @@ async fn hook_test_explains_a_command_offline() {
         assert_eq!((ran.code, ran.err.as_str()), (Some(code), ""), "{arguments:?}");
         printed += &format!("{arguments:?}\n{}\n", ran.out);
     }
+
     assert_snapshot!("hook_test", printed);
 }
 

@@ -112,6 +112,7 @@ async fn line_with_the_word_git_has_the_branch_of_its_starting_directory() {
     fs::create_dir(root.join("worktree/src")).unwrap();
     symlink("worktree/src", root.join("link")).unwrap();
     fs::create_dir_all(root.join("unreadable/.git")).unwrap();
+
     for (command, directory, expected) in [
         (PUSH, "", Some("feature")),
         ("sh -c 'make&&/usr/bin/git push'", "", Some("feature")),
@@ -126,6 +127,7 @@ async fn line_with_the_word_git_has_the_branch_of_its_starting_directory() {
         let sent: Value = sent.as_str().parse().unwrap();
         assert_eq!(sent["starting_branch"].as_str(), expected, "{command} in {directory}");
     }
+
     let refused = checkout.ask(json!({ "command": PUSH, "workdir": "unreadable" }), "0s").await;
     assert!(refusal(&refused).contains("cannot read the Git branch"), "{refused:?}");
 }

@@ -185,8 +185,10 @@ async fn unusable_settings_file_stays_untouched() {
     let Fixture { server, .. } = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
+
     let gemini = ".gemini/settings.json";
     let kimi = ".kimi-code/config.toml";
+
     for (agent, file, text, words) in [
         ("claude", CLAUDE_FILE, "{\n\"key\": \"secret\",}", "line 2"),
         ("claude", CLAUDE_FILE, COMMENTED_SETTINGS, "not valid JSON"),

@@ -176,6 +176,7 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
     let session = Session::start().await;
     let call = shell("one");
     let id = session.hold(&call).await;
+
     let (gated, woken) = tokio::join!(session.gate(&call, "1h"), async {
         session.until_recorded("waiting-", 1).await;
         assert!(is_silent(&session.wake("claude", "1h").await));
@@ -185,6 +186,7 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
         };
         tokio::join!(session.wake("codex", "1h"), approve).0
     });
+
     assert!(refusal(&gated).starts_with(HELD_MESSAGE) && woken.out.contains(REPEAT), "{woken:?}");
     assert_eq!(session.alice.state(&id).await, ApprovalState::Approved);
     assert!(is_silent(&session.wake("codex", "1h").await));
@@ -195,6 +197,7 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
 async fn wake_and_report_exit_with_0_after_errors() {
     let session = Session::start().await;
     session.hold(&shell("one")).await;
+
     for (arguments, input, words) in [
         (&["wake", "codex", "--server", "127.0.0.1:1"][..], STOP, "cannot be reached"),
         (&["wake", "claude", "--token-file", "/nowhere"], STOP, "/nowhere"),
@@ -208,6 +211,7 @@ async fn wake_and_report_exit_with_0_after_errors() {
         let ran = hook(command, input).await;
         assert!(ran.code == Some(0) && ran.out.is_empty() && ran.err.contains(words), "{ran:?}");
     }
+
     // No thread can have a stack of this size, so the runtime panics.
     let mut panics = session.command(&["wake", "claude"]);
     panics.env("RUST_MIN_STACK", (1_u64 << 60).to_string());
@@ -243,6 +247,7 @@ async fn wake_outlasts_a_crash_of_the_server() {
         ServerBuilder::new(&url).policy(&format!("{}\n{}", policy_text(), actions())).spawn().await;
     session.agent = Person::of("backend", server.address);
     let id = session.hold(&shell("one")).await;
+
     let (woken, _restarted) = tokio::join!(session.wake("claude", "1h"), async {
         session.until_recorded("waiter", 1).await;
         server.child.kill().await.unwrap();
@@ -252,6 +257,7 @@ async fn wake_outlasts_a_crash_of_the_server() {
             .spawn()
             .await
     });
+
     assert!(woken.err.starts_with(REPEAT), "{woken:?}");
 }
 
@@ -405,12 +411,15 @@ async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
     let policy = format!("{}\n{}\n{case}\n", policy_text(), actions());
     let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
     let agent = Person::of("backend", server.address);
+
     let gate = async |command: &str| {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--skip-agent-prompt"];
         hook(agent.command(&arguments), &shell(command).to_string()).await
     };
+
     assert!(is_silent(&gate("ls").await), "no rule selects it");
     assert!(is_silent(&gate("dropdb test").await), "the policy allows it");
+
     refusal(&gate("dropdb shop").await);
     alice.approve(&alice.listed().await[0].id).await;
     let output: Value = serde_json::from_str(&gate("dropdb shop").await.out).unwrap();

@@ -190,13 +190,16 @@ async fn pending_groups_similar_requests_and_marks_the_odd_one() {
         asked(&server, request(workspace, "delete_workspace")).await;
     }
     let alice = Person::of("alice", server.address);
+
     let (_, abridged) = alice.types_within(24, &["pending"]).ends().await;
     assert_snapshot!("pending_grouped", abridged);
     let marked = abridged.lines().find(|line| line.contains("[Unlike the rest]"));
     assert!(marked.is_some_and(|line| line.contains("payments-prod")), "{abridged}");
+
     let (_, all) =
         alice.types_within(24, &["pending", "--action", "delete_workspace"]).ends().await;
     assert!(all.contains("pr-5"), "{all}");
+
     let piped = alice.runs(&["pending"]).await.out;
     let lines: Vec<&str> = piped.lines().collect();
     assert!(lines.len() == 6 && lines[0].ends_with("Unlike the rest"), "{piped}");

@@ -64,9 +64,11 @@ async fn usual_mistakes_with_tls_have_advice() {
     let viewer = ("viewer", "carla.test");
     let server =
         ServerBuilder::new(&database.url).certificates(&shown, &servers, viewer).spawn().await;
+
     let token = Token::of("alice");
     let ca = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(ca.path(), servers.pem()).unwrap();
+
     for (scheme, advice) in
         [("https", "basicConstraints=CA:FALSE"), ("http", "start its URL with https://")]
     {
@@ -76,6 +78,7 @@ async fn usual_mistakes_with_tls_have_advice() {
         if scheme == "https" {
             command.arg("--ca").arg(ca.path());
         }
+
         let refused = run(command).await;
         assert_eq!(refused.code, Some(7), "{refused:?}");
         assert!(refused.err.contains(advice), "{refused:?}");

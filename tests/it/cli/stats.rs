@@ -82,10 +82,12 @@ async fn count_that_runs_out_of_time_says_where_it_begins() {
     let store = database.store();
     let namespace = Namespace::default_namespace();
     let period = Timestamp::now() - SignedDuration::from_hours(30 * 24)..Timestamp::now();
+
     let counted = store
         .stats(&namespace, &Selection::All, period, Duration::ZERO, || async {})
         .await
         .unwrap();
+
     let since = counted.stats.period.start;
     let counted_requests = i64::from(counted.stats.total.requests());
     let later =

@@ -41,6 +41,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
     for (workspace, parent) in [("org", ""), ("team", "org"), ("app", "team"), ("other", "org")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
+
     let mut expected = Vec::new();
     for (workspace, requester, applies) in [
         ("org", "", true),
@@ -52,6 +53,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
         let id = alice.stop(workspace, requester).await.unwrap();
         expected.extend(applies.then_some(id));
     }
+
     let status = status_json("stranger", &server).await;
     let stops = status["stops"].as_array().unwrap().iter();
     assert_eq!(stops.filter_map(|stop| stop["id"].as_str()).collect::<Vec<_>>(), expected);
@@ -65,11 +67,13 @@ async fn status_says_what_to_do_about_a_problem() {
     pending(&server, "w1").await;
     alice.stop("w2", "").await.unwrap();
     let address = server.address.to_string();
+
     let with_token = async |token: &str, server: &str| {
         let mut command = bare(&["status", "--server", server]);
         command.env("APPROVAL_AUTHORITY_TOKEN", token);
         run(command).await
     };
+
     for (token, server, code, advice) in [
         ("alice-token-for-tests", "127.0.0.1:1", 7, "--server"),
         ("", &*address, 4, "`approvalctl login URL`"),
@@ -90,6 +94,7 @@ async fn status_says_what_to_do_about_a_problem() {
         let ran = with_token(token, server).await;
         assert!(ran.code == Some(code) && ran.err.contains(advice), "{advice}: {ran:?}");
     }
+
     let status = status_json("acme-only", &server).await;
     let warning = "you have no role in the namespace default; use one of: acme";
     assert_eq!(status["warnings"], json!([warning]));

@@ -112,7 +112,9 @@ async fn long_wait_spans_calls_with_one_key_and_one_approval() {
         one_bookmark,
     );
     let fake = fake.await;
+
     let ran = Person::of("backend", fake.address).runs(&ASK).await;
+
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(fake.keys(), vec![fake.keys()[0].clone(); 4]);
 }
@@ -130,7 +132,9 @@ async fn long_wait_pauses_between_calls_if_it_cannot_read_the_approval() {
     );
     let fake = fake.await;
     let backend = Person::of("backend", fake.address);
+
     let ran = backend.runs(&["require", "w1", "delete_workspace", "--wait", "2s"]).await;
+
     assert_eq!(ran.code, Some(3), "{ran:?}");
     let calls = fake.keys().len();
     assert!(calls <= 4, "one creates the request, and then one a second, but there were {calls}");
@@ -140,6 +144,7 @@ async fn long_wait_pauses_between_calls_if_it_cannot_read_the_approval() {
 #[ignore = "slow"]
 async fn long_wait_prints_a_line_each_minute() {
     let Fixture { server, .. } = Fixture::new().await;
+
     let mut jobs = Vec::new();
     for address in [server.address, unused_address()] {
         for (name, argv) in [("require", &[][..]), ("run", &["--", "true"])] {
@@ -149,6 +154,7 @@ async fn long_wait_prints_a_line_each_minute() {
             jobs.push((command.spawn().unwrap(), backend));
         }
     }
+
     for (job, _) in &mut jobs {
         let mut lines = BufReader::new(job.stderr.take().unwrap()).lines();
         lines.next_line().await.unwrap().expect("the request or the outage");

@@ -186,6 +186,7 @@ async fn policy_check_notes_that_nobody_can_stop_a_namespace() {
         groups = ['app:a/{namespace}/{workspace}']
         actions = ['*']
 ";
+
     for (policy, has_note) in [
         (policy(), true),
         (of_workspaces.to_owned(), true),

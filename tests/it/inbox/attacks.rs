@@ -29,6 +29,7 @@ async fn cross_origin_form_changes_nothing() {
     let id = site.request("w1", "delete_workspace").await;
     let hash = site.backend.get(&id).await.unwrap().request_hash;
     site.log_in(&mut browser, "alice", "/").await;
+
     // On the same host, so that the browser sends the cookie.
     let listener = TcpListener::bind(SocketAddr::new(site.address.ip(), 0)).await.unwrap();
     let evil = format!("http://{}/", listener.local_addr().unwrap());
@@ -39,10 +40,12 @@ async fn cross_origin_form_changes_nothing() {
     );
     let app = Router::new().route("/", get(async || Html(form)));
     tokio::spawn(async move { axum::serve(listener, app).await });
+
     browser.open(&evil).await;
     let sent = "const [answer] = await Promise.all([page.waitForResponse(/decide/), page.getByRole('button').click()]); \
         return [answer.status(), (await answer.request().allHeaders()).cookie?.includes('session=')]";
     assert_eq!(browser.run(sent).await, serde_json::json!([403, true]));
+
     assert_eq!(site.backend.state(&id).await, ApprovalState::Pending);
 }
 
@@ -134,6 +137,7 @@ async fn inbox_checks_the_host_and_sets_security_headers() {
     let client = Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();
     let get = |path: &str, host: &str| client.get(site.url(path)).header(header::HOST, host).send();
     let own = site.address.to_string();
+
     let answer = get("/", &own).await.unwrap();
     let headers = answer.headers();
     for (name, value) in [
@@ -149,12 +153,14 @@ async fn inbox_checks_the_host_and_sets_security_headers() {
     ] {
         assert_eq!(headers[name], value);
     }
+
     for host in ["evil.example", "evil.example:8080", "127.0.0.1"] {
         assert_eq!(
             get("/inbox.css", host).await.unwrap().status(),
             StatusCode::MISDIRECTED_REQUEST
         );
     }
+
     // Links change nothing: previews of chats follow them.
     for path in ["/decide", "/change", "/logout"] {
         assert_eq!(get(path, &own).await.unwrap().status(), StatusCode::METHOD_NOT_ALLOWED);

@@ -55,9 +55,11 @@ async fn row_names_its_user_once() {
         request.on_behalf_of = user.to_owned();
         site.ask(request).await;
     }
+
     let page = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
     let page = regex::Regex::new("<[^>]*>").unwrap().replace_all(&page, "");
     check(&page, &["/srv, for bob", "backend for sam"], &["backend for bob"]);
+
     for command in ["pending", "list"] {
         let listed = Person::of("alice", site.process.address).runs(&[command]).await.out;
         check(&listed, &["/srv, for bob"], &["backend for bob"]);
@@ -107,6 +109,7 @@ async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
         }
     }
     site.log_in(&mut browser, "alice", "/?action=run&requester=tokens:backend&select=all").await;
+
     for (width, height) in [DESKTOP, PHONE] {
         let layout = format!(
             "await page.setViewportSize({{ width: {width}, height: {height} }});
@@ -117,8 +120,10 @@ async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
         assert_eq!(browser.run(&layout).await, true, "{width}");
         browser.picture(&format!("commands-{width}")).await;
     }
+
     let shown = ["cd a↵", "Destroys infrastructure.", "Deletes files.", "Deny…"];
     check(&browser.text().await, &shown, &["u{a}", "Too risky", "Deny all"]);
+
     browser.start_denial("not these").await;
     browser.picture("commands-denial").await;
     browser.check().await;

@@ -58,8 +58,10 @@ async fn request_offers_both_stops_and_each_lists_what_it_ends() {
     let other_bot = site.process.caller("backend-2").await.require_pending(for_sam("w2")).await;
     site.process.caller("bob").await.approve(&other_bot.id).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
+
     let links = ["requester=tokens%3Abackend\">Stop <bdi>backend", "requester=sam\">Stop <bdi>sam"];
     check(&alice.read(&page).await, &links, &[]);
+
     // A busy server gives up counting.
     let confirmation = async |requester: &str| loop {
         let page = alice.read(&format!("/stop/check?requester={requester}")).await;
@@ -68,6 +70,7 @@ async fn request_offers_both_stops_and_each_lists_what_it_ends() {
         }
         assert!(page.contains("Open requests and approvals"), "{page}");
     };
+
     let ended = [
         "commands that its hook does not ask about",
         "<bdi>w2",
@@ -88,12 +91,14 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
         site.backend.require_pending(request_with("w1", "secret_write", context)).await.id;
     let other = site.request("w2", "delete_workspace").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
+
     for list in ["/", "/history"] {
         for words in ["invoices", "write+a+SECRET"] {
             let page = alice.read(&format!("{list}?words={words}")).await;
             check(&page, &["Write a secret in <bdi>w1"], &["<bdi>w2"]);
         }
         check(&alice.read(&format!("{list}?words={hash}")).await, &["No matching"], &["<bdi>w1"]);
+
         for id in [&approval, &other] {
             site.process.caller("bob").await.deny(id).await;
         }
@@ -112,14 +117,17 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     let asked = for_person("alice", request("w1", "run"));
     let first = site.backend.require_pending(asked.clone()).await.id;
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
+
     phone.start_denial("").await;
     phone.press("button", "Too risky").await;
     phone.picture("denial").await;
+
     let gap = "const box = (selector) => page.locator(selector).boundingBox();
         const [buttons, stop] = [await box('.decide .buttons'), await box('.stop-links')];
         return stop.y - buttons.y - buttons.height >= 2 * 44";
     assert_eq!(phone.run(gap).await, true, "two fingertips lie between a decision and the stop");
     assert_eq!(phone.run("return await page.inputValue('#reason')").await, "Too risky");
+
     phone.run("await page.getByText('Ask for a change…').click()").await;
     phone.see("the approvals start again").await;
     phone.run("await page.fill('#question', 'Too risky')").await;
@@ -129,13 +137,16 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     assert_eq!(phone.run("return await page.locator('.status.unsure').count()").await, 1);
     phone.see("it can be requested again").await;
     phone.see("Back to inbox").await;
+
     let again = site.ask(asked).await;
     assert_eq!(again.outcome(), Outcome::Pending);
     phone.open(&site.url(&format!("/approvals/{}", id(&again)))).await;
     phone.see("An approver asked for a change to this operation").await;
+
     let bob = Person::of("bob", site.process.address);
     let shown = bob.runs(&["show", &id(&again)]).await;
     assert!(shown.out.contains("Too risky"), "{shown:?}");
+
     let mut terminal = bob.types(&["approve", &id(&again)]);
     terminal.shows("[y/N]").await;
     terminal.types("n\n");
@@ -144,6 +155,7 @@ async fn approver_asks_for_a_change_to_their_own_request() {
         &["asked for a change to this operation", "Too risky", "[y/N]"],
         &[],
     );
+
     assert_eq!(again.approval.unwrap().previous_denial_reason, "Too risky");
 }
 
@@ -221,9 +233,11 @@ async fn page_does_not_promise_one_run_after_a_change_of_the_policy() {
     let pending = site.request("w1", "wipe").await;
     let approved = site.request("w2", "wipe").await;
     site.process.caller("bob").await.approve(&approved).await;
+
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
     let removed = policy.unset("actions.wipe");
     let refused = removed.set("unlisted_actions", "refuse");
+
     for (policy, expected) in [
         (policy.add_key("actions.wipe.approvals_required", 2), "the policy became stricter"),
         (removed, "allows this operation without approval"),

@@ -83,8 +83,10 @@ async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
         request_with("w1", "edit", json!({ "before": before, "after": after }))
     };
     execute(&site.backend, &site.process.caller("bob").await, edit("a\nb", "a\nc")).await;
+
     let claimed = format!("a\n{0}open the vault\n{0}c", "# a comment\n".repeat(10));
     let held = site.backend.require_pending(edit(&claimed, &format!("{claimed}\nd"))).await.id;
+
     for view in views(&site, &held).await {
         let shown =
             ["differs from the last approved", "open the vault", "Compared with", "open the vault"];

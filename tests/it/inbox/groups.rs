@@ -221,8 +221,10 @@ async fn enter_on_a_checkbox_decides_nothing() {
     for workspace in ["preview-1", "preview-2", "preview-3"] {
         clean_up(&site, workspace).await;
     }
+
     site.log_in(&mut browser, "alice", "/").await;
     browser.press("link", "Delete workspace 3 requests").await;
+
     let keys = "
         await page.locator('.deny > summary').press('Enter');
         await page.getByLabel('Reason').fill('looks wrong');
@@ -232,8 +234,10 @@ async fn enter_on_a_checkbox_decides_nothing() {
         await page.locator('.deny > summary').press('Enter');
         await page.getByRole('button', { name: 'Approve' }).press('Enter')";
     browser.run(keys).await;
+
     browser.see("2 of 2 decisions recorded").await;
     assert_eq!([count(&site, "APPROVED").await, count(&site, "DENIED").await], [2, 0]);
+
     browser.open(&site.url("/history")).await;
     browser.press("link", "preview-1").await;
     check(&browser.text().await, &["You approved"], &["looks wrong"]);
@@ -251,10 +255,12 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
         confirm = "login"
 "#;
     let site = OidcInbox::with_policy(rules).await;
+
     let run = async |workspace: &str, command: &str| {
         site.ask(request_with(workspace, "run", json!({ "command": command }))).await
     };
     let bob = site.process.caller("bob").await;
+
     let routine = [id(&run("w1", "alpha").await), id(&run("w2", "bravo").await)];
     run("w3", "stale").await;
     bob.approve(&id(&run("w3", "newer").await)).await;
@@ -266,6 +272,7 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
     for workspace in ["w1", "w2", "w3"] {
         site.ask(request(workspace, "wipe")).await;
     }
+
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let selected = async |action: &str| {
         let page =
@@ -274,6 +281,7 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
         let ids = boxes.filter_map(|line| Some(line.split_once("value=\"")?.1.split_once(' ')?.0));
         (ids.map(Value::from).collect::<Value>(), page)
     };
+
     let (ids, page) = selected("run").await;
     assert_eq!(ids, json!(routine), "{page}");
     check(
@@ -288,7 +296,9 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
         ],
         &[],
     );
+
     assert_eq!(selected("wipe").await.0, json!([]));
+
     // A fresh sign-in counts only for the review page.
     site.ask(request("w1", "guarded")).await;
     check(&selected("guarded").await.1, &["action=\"/review\""], &["Deny all", "Select all"]);
@@ -309,8 +319,10 @@ async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
         let context = json!({ "amount": amount, "currency": "EUR" });
         ids.push(site.backend.require_pending(request_with("w1", "refund", context)).await.id);
     }
+
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
+
     let is_selected =
         |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
     assert_eq!(ids.iter().map(is_selected).collect::<Vec<_>>(), [true, true, true, false, false]);

@@ -86,10 +86,12 @@ async fn browser_downloads_an_export_of_several_pages() {
         use_budget(&site.backend, refund("w1", &format!("{n}-{}", "x".repeat(60_000)), 1)).await;
     }
     use_budget(&site.backend, refund("w1", "A-17", 15)).await;
+
     site.log_in(&mut phone, "alice", "/history").await;
     phone.run("await page.getByText('Context and id').first().click()").await;
     phone.see("\"amount\":15").await;
     phone.picture("history-with-budget-uses").await;
+
     let download = "
         const started = page.waitForEvent('download');
         await page.getByRole('link', { name: 'Export as CSV' }).click();

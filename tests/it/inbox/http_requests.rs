@@ -26,14 +26,17 @@ async fn http_request_is_shown_once_with_its_headers_and_body() {
     let backend = Backend::start().await;
     let proxy = ReverseProxy::start(site.process.address, backend.address).await;
     site.log_in(&mut phone, "alice", "/").await;
+
     let line = "POST /jobs/web/scale?region=eu&force=true";
     let headers = [("content-type", "application/json"), ("x-author", "sam"), ("x-reason", "idle")];
+
     for (headers, body, reasons) in
         [(&headers[..], r#"{"replicas":1}"#, 1), (&headers[..2], r#"{"replicas":0}"#, 0)]
     {
         let held = send(proxy.address, line, headers, body).await.id();
         phone.open(&site.url(&format!("/approvals/{held}"))).await;
         phone.picture("http-request").await;
+
         let text = phone.text().await;
         let shown = [line, "Headers", "x-author", "sam", "host", "Body", "replicas"];
         check(&text, &shown, &["request.method", "request.body"]);
@@ -41,5 +44,6 @@ async fn http_request_is_shown_once_with_its_headers_and_body() {
         assert_eq!(text.contains("Not part of the approval: idle"), reasons == 1, "{text}");
         assert_eq!(phone.run("return await page.locator('.comment').count()").await, reasons);
     }
+
     phone.check().await;
 }

@@ -16,10 +16,12 @@ async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
     site.log_in(&mut browser, "alice", "/insights").await;
     browser.see("No requests in this period.").await;
     browser.check().await;
+
     fill(&site.database, 90).await;
     site.request("w1", "secret_write").await;
     browser.press("link", "Insights").await;
     browser.see("412 of 412 approved, median 4 s. Consider a case or a budget.").await;
+
     for (width, height) in [PHONE, DESKTOP] {
         for scheme in ["light", "dark"] {
             browser
@@ -45,10 +47,13 @@ async fn insights_work_without_javascript() {
     let mut browser = Browser::with(PHONE, json!({"javaScriptEnabled": false})).await;
     let site = OidcInbox::new().await;
     fill(&site.database, 90).await;
+
     site.log_in(&mut browser, "alice", "/insights").await;
     browser.see("30 % expire undecided").await;
+
     browser.press("link", "90 days").await;
     browser.see("Requests per day").await;
+
     browser
         .run(
             "await page.getByText('Choose dates or a workspace').click();
@@ -58,6 +63,7 @@ async fn insights_work_without_javascript() {
     browser.press("button", "Apply").await;
     browser.see("· tree").await;
     assert!(!browser.text().await.contains("deploy"));
+
     let figures = browser
         .run(
             "await page.getByText('Show as a table').first().click();
@@ -69,6 +75,7 @@ async fn insights_work_without_javascript() {
         )
         .await;
     assert_eq!(figures, json!([90, 412, true]));
+
     browser.open(&site.url("/insights?from=2001-01-01")).await;
     browser.see("at most 400 days").await;
 }

@@ -65,6 +65,7 @@ fn statements(denied: &[&str]) -> Value {
 #[tokio::test]
 async fn long_diff_shows_what_each_change_belongs_to() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
+
     for (before, after, shown) in [
         (accounts(100), accounts(0), ["person-6", "balance: ", "person-7"]),
         (settings(8), settings(0), ["[staging]", "[production]", "workers = "]),
@@ -86,6 +87,7 @@ async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     let held = site.backend.require_pending(apply(settings(8), settings(0))).await.id;
     check(&show(&site, &[&held]).await, &["   63 | [production]", "+ 124 | workers = 0"], &[]);
+
     let alice = Person::of("alice", site.process.address);
     for command in ["show", "approve"] {
         let mut terminal = alice.types_within(24, &[command, &held]);
@@ -95,6 +97,7 @@ async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
             terminal.shows("[y/N]").await;
             terminal.types("n\n");
         }
+
         let summary = [
             "lines skipped",
             "requester's claim",

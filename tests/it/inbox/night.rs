@@ -154,6 +154,7 @@ async fn every_page_fits_its_screen() {
         format!("/review?approval={}", pages[..3].join("&approval=").replace("/approvals/", "")),
     ]);
     site.log_in(&mut browser, "alice", "/").await;
+
     for (number, page) in pages.iter().enumerate() {
         browser.open(&site.url(page)).await;
         for ((width, height), scheme) in
@@ -259,19 +260,23 @@ async fn refresh_does_not_move_tap_targets() {
     let first = site.request("w1", "delete_workspace").await;
     site.request("w2", "secret_write").await;
     site.log_in(&mut phone, "alice", "/").await;
+
     let rows = "return JSON.stringify(await page.locator('.requests a').evaluateAll((all) => all.map((one) => [one.textContent, one.getBoundingClientRect()])))";
     phone.see("Up to date").await;
     let before = phone.run(rows).await;
     phone.run("globalThis.loads = 0; page.on('request', (request) => { globalThis.loads += request.url().endsWith('/') })").await;
+
     site.process.caller("bob").await.deny(&first).await;
     phone.see("Show 1 update").await;
     site.request("w3", "secret_write").await;
     phone.see("Show 2 updates").await;
     assert_eq!(phone.run(rows).await, before);
     assert_eq!(phone.run("return globalThis.loads").await, json!(0), "a change costs no download");
+
     phone.run("await page.getByRole('checkbox').last().check()").await;
     phone.press("link", "Show 2 updates").await;
     phone.see("Write a secret in w3").await;
+
     let kept = "return [await page.getByText('Delete workspace w1').count(), await page.locator('input:checked').count()]";
     assert_eq!(phone.run(kept).await, json!([0, 1]));
     phone.see("Up to date").await;
@@ -284,6 +289,7 @@ async fn two_workspaces_never_look_the_same() {
     let mut browser = Browser::new(DESKTOP).await;
     let site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/").await;
+
     for pair in [["1א", "א1"], ["a א", "א a"], ["a\u{a0}b", "a b"], ["می\u{200c}رود", "میرود"]]
     {
         let mut pictures = Vec::new();
@@ -294,6 +300,7 @@ async fn two_workspaces_never_look_the_same() {
                 "return (await page.locator('.question').screenshot()).toString('base64')";
             pictures.push(browser.run(picture).await);
         }
+
         assert_ne!(pictures[0], pictures[1], "{pair:?}");
     }
 }
@@ -306,15 +313,18 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     let for_bot = for_person("infra-bot", request("w1", "delete_workspace"));
     let own = site.backend.require_pending(for_bot.clone()).await.id;
     let other = site.request("w2", "delete_workspace").await;
+
     site.log_in(&mut phone, "alice", "/stop").await;
     phone.run("await page.getByLabel('Requester').fill('infra-bot')").await;
     phone.run("await page.getByLabel('Reason for stopping').fill('it runs wild')").await;
     phone.press("button", "Continue").await;
     phone.see("Stop infra-bot?").await;
     phone.see_one_request_end().await;
+
     phone.press("button", "Stop infra-bot").await;
     phone.see("No other stops are active").await;
     check(&phone.text().await, &["Stop something else"], &["Reason for stopping"]);
+
     site.backend.ask(for_bot).await.unwrap_err();
     let state = async |id: &str| site.backend.state(id).await;
     eventually("the stop has cancelled the request", async || {
@@ -322,6 +332,7 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     })
     .await;
     assert_eq!(state(&other).await, ApprovalState::Pending);
+
     // The same page, from a request.
     phone.open(&site.url(&format!("/approvals/{other}"))).await;
     phone.press("link", "Stop backend").await;

@@ -60,7 +60,9 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
     }
     let changed = run("helm uninstall shop --namespace production", "alice");
     let two_rules = run("cd infra && terraform destroy && dropdb \"my shop\"", "alice");
+
     site.log_in(&mut phone, "alice", "/").await;
+
     for (name, asked, shown_once, marked) in [
         ("routine", routine, "Approved 2 times", json!([])),
         ("changed", changed, "helm uninstall", json!(["production"])),
@@ -80,6 +82,7 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
         let [content_end, top, bottom]: [f64; 3] =
             serde_json::from_value(phone.run(layout).await).unwrap();
         assert!(content_end <= top && bottom <= VISIBLE_AREA.1.into(), "{name}: {bottom}");
+
         let command_is_largest = "return await page.evaluate(() => {
             const size = (one) => parseFloat(getComputedStyle(one).fontSize);
             const sizes = (selector) => [...document.querySelectorAll(selector)].map(size);
@@ -93,16 +96,19 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
             json!(has_command.then_some(true)),
             "{name}"
         );
+
         let text = phone.text().await;
         assert_eq!(text.matches(shown_once).count(), 1, "{text}");
         check(&text, &[], &["Too risky", "Not compared"]);
         assert_eq!(phone.run("return await page.locator('main .warning').count()").await, 0);
         assert_eq!(phone.run("return await page.locator('mark').allInnerTexts()").await, marked);
     }
+
     phone.start_denial("").await;
     phone.picture("one-screen-denial").await;
     check(&phone.text().await, &["Too risky"], &["Approve once"]);
     phone.check().await;
+
     phone.open(&site.url("/")).await;
     phone.picture("one-screen-list").await;
 }
@@ -164,15 +170,18 @@ async fn change_of_money_does_not_rewrite_what_was_approved() {
     let mut site = OidcInbox::with_policy(POLICY).await;
     let approved = site.backend.require_pending(refund()).await.id;
     site.process.caller("bob").await.approve(&approved).await;
+
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
     let unrelated = policy.set("defaults.max_pending", 99);
     let in_euros = policy.must_replace("decimals = { EUR = 2 }", "major_units = true");
+
     for (policy, shown, hidden) in
         [(unrelated, "500.00 EUR", "with raw values"), (in_euros, "with raw values", "50000 EUR")]
     {
         site.process.write("policy.toml", &policy);
         site.process.signal(Signal::SIGHUP);
         site.process.logs("reloaded the policy").await;
+
         let alice = Reader::new(&site, "alice", &["approvers"]).await;
         for text in [
             alice.read(&format!("/approvals/{approved}")).await,

@@ -25,6 +25,7 @@ async fn an_approver_decides_on_a_phone() {
         ..with_reason("Nobody has used it since May.", request("w1", "delete_workspace"))
     };
     let approval = site.backend.require_pending(asked.clone()).await.id;
+
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
     let text = phone.text().await;
     for shown in [
@@ -36,17 +37,21 @@ async fn an_approver_decides_on_a_phone() {
     ] {
         assert!(text.contains(shown), "{shown}: {text}");
     }
+
     // The times are those of the reader, who is in Berlin.
     let times = "
         const hour = new Intl.DateTimeFormat('en-US', { timeStyle: 'short', timeZone: 'Europe/Berlin' });
         const times = await page.locator('time').evaluateAll((all) => all.map((one) => [one.dateTime, one.textContent]));
         return times.length > 0 && times.every(([iso, text]) => text.includes(hour.format(new Date(iso))))";
     assert_eq!(phone.run(times).await, json!(true));
+
     phone.press("button", "Approve once").await;
     phone.see("Approved, not used yet").await;
     let decided = site.backend.get(&approval).await.unwrap();
     assert_eq!(decided.verdicts[0].approver, "corp:alice", "as with a bearer token of that issuer");
+
     assert_eq!(site.ask(asked.clone()).await.outcome(), Outcome::Approved);
+
     // The next request shows what is different now.
     let changed = RequireApprovalRequest { context: Some(context(&[("replicas", 4.0)])), ..asked };
     let next = site.backend.require_pending(changed).await.id;
@@ -78,15 +83,18 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
     for workspace in ["w1", "w2", "w3"] {
         ids.push(site.request(workspace, "secret_write").await);
     }
+
     site.log_in(&mut browser, "alice", "/").await;
     browser.see("3 requests to review").await;
     browser.press("link", "Secret write 3 requests from backend").await;
     browser.press("link", "Select all 3").await;
+
     site.process.caller("bob").await.deny(&ids[1]).await;
     browser.run("await page.getByRole('button', { name: 'Approve' }).press('Enter')").await;
     browser.see("2 of 3 decisions recorded").await;
     browser.see("This request was already decided. Your decision was not recorded.").await;
     browser.check().await;
+
     let mut states = Vec::new();
     for id in &ids {
         states.push(site.backend.state(id).await);
@@ -100,6 +108,7 @@ async fn open_page_updates_live() {
     let mut browser = Browser::new(PHONE).await;
     let site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/").await;
+
     // It listens again after a proxy has failed.
     let failure = "
         await page.route('**/changes?*', (route) => route.fulfill({ status: 502 }), { times: 1 });
@@ -108,9 +117,11 @@ async fn open_page_updates_live() {
         await listens";
     browser.run(failure).await;
     browser.see("No requests to review").await;
+
     let approval = site.request("w1", "delete_workspace").await;
     browser.press("link", "Show 1 update").await;
     browser.press("link", "Delete workspace w1").await;
+
     browser.start_denial("half a sentence").await;
     // More people are asked, but nothing changes for this one.
     site.request("w2", "delete_workspace").await;
@@ -118,6 +129,7 @@ async fn open_page_updates_live() {
     browser.see("Denied by bob").await;
     let buttons = "return await page.getByRole('button', { name: 'Approve once' }).count()";
     assert_eq!(browser.run(buttons).await, json!(0), "the outcome replaces the buttons");
+
     // An open page does not keep its session alive.
     let idle = "UPDATE approval_authority.sessions SET use_time = use_time - interval '31 minutes'";
     site.database.execute(idle).await;
@@ -133,14 +145,17 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
     let site = OidcInbox::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", "/").await;
+
     let tab_to = |selector: &str| {
         format!(
             "for (let i = 0; i < 20 && !await page.locator('{selector}:focus').count(); i++) await page.keyboard.press('Tab')"
         )
     };
+
     browser.run(&tab_to(".line a")).await;
     browser.run("await page.keyboard.press('Enter')").await;
     browser.see("Delete workspace w1?").await;
+
     browser.run(&tab_to(".deny > summary")).await;
     browser.run("await page.keyboard.press('Enter')").await;
     browser.run(&tab_to("textarea")).await;
@@ -149,14 +164,17 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
         .await;
     browser.run("await page.keyboard.press('Enter')").await;
     browser.see("Denied by alice").await;
+
     let denied = site.backend.get(&approval).await.unwrap();
     assert_eq!(denied.close_reason, "we still need it");
+
     // Another approver decides first, and no script updates the page.
     let approval = site.request("w2", "delete_workspace").await;
     browser.open(&site.url(&format!("/approvals/{approval}"))).await;
     site.process.caller("bob").await.deny(&approval).await;
     browser.press("button", "Approve once").await;
     browser.see("This request was already decided. Your decision was not recorded.").await;
+
     // After the end of the session, a selection leads to the login and back.
     site.request("w3", "delete_workspace").await;
     site.request("w4", "delete_workspace").await;
@@ -180,12 +198,14 @@ async fn the_history_says_who_decided_what_when_and_why() {
     let denied = site.request("w1", "delete_workspace").await;
     bob.decide(&denied, Decision::Deny).await.unwrap();
     bob.approve(&site.request("w2", "secret_write").await).await;
+
     site.log_in(&mut browser, "alice", "/history").await;
     let text = browser.text().await;
     for shown in ["Delete workspace w1", "Denied by bob", "as discussed", "Write a secret in w2"] {
         assert!(text.contains(shown), "{shown}: {text}");
     }
     browser.check().await;
+
     browser.run("await page.getByText('Filter').click()").await;
     browser.run("await page.getByLabel('Result').selectOption('DENIED')").await;
     browser.picture("history").await;
@@ -255,6 +275,7 @@ async fn every_page_is_accessible() {
         let mut browser = Browser::with(PHONE, settings).await;
         let site = OidcInbox::new().await;
         let bob = site.process.caller("bob").await;
+
         let old = RequireApprovalRequest {
             context: Some(context(&[("a", 1.0)])),
             ..request("w1", "delete_workspace")
@@ -264,9 +285,11 @@ async fn every_page_is_accessible() {
         let first = site.backend.require_pending(new).await.id;
         let second = site.request("w2", "org_token_mint").await;
         bob.approve(&second).await;
+
         site.log_in(&mut browser, "alice", "/").await;
         browser.run("await page.getByRole('checkbox').first().check()").await;
         browser.check().await;
+
         let summary = format!("/review?approval={first}&approval={second}");
         for path in [&format!("/approvals/{first}"), &summary, "/history", "/approvals/1"] {
             browser.open(&site.url(path)).await;
@@ -283,9 +306,11 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
     new_key(key.path()).await;
     let site = OidcInbox::with("", &config_with_key_in(key.path())).await;
     let approval = site.request("w1", "delete_workspace").await;
+
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.press("button", "Approve once").await;
     browser.see("Approved, not used yet").await;
+
     let download = "
         const link = await page.getByRole('link', { name: 'Download the receipt' }).evaluate((link) => link.href);
         for (;;) {

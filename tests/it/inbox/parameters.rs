@@ -73,9 +73,11 @@ async fn dangerous_line_is_visible_without_a_tap() {
     let mut browser = Browser::new(PHONE).await;
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     site.log_in(&mut browser, "alice", "/").await;
+
     // The manifest is also compared with this one.
     execute(&site.backend, &site.process.caller("bob").await, scale_to(14)).await;
     let database = "address: terraform_data.orders_database[0]";
+
     for (name, asked, dangerous) in [
         ("migration", migration(), ["! drop table customers;", "COMMIT;"]),
         ("plan", terraform_plan(), ["! • delete", database]),
@@ -99,6 +101,7 @@ async fn dangerous_line_is_visible_without_a_tap() {
         }
         assert_eq!(browser.run(COLLAPSED_INDENTS).await, json!(0), "{name}");
     }
+
     browser.see("example.com/owner").await;
 }
 
@@ -201,6 +204,7 @@ async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_w
 "#;
     let site = OidcInbox::with_policy(rules).await;
     let bob = site.process.caller("bob").await;
+
     for (action, expected) in [("run", [true, true]), ("resize", [false, false])] {
         let hold = async |size: u32| {
             site.backend
@@ -208,8 +212,10 @@ async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_w
                 .await
                 .id
         };
+
         let earlier = hold(1).await;
         check(&show(&site, &[&earlier]).await, &["size: 1"], &["Compared with"]);
+
         bob.approve(&hold(2).await).await;
         let later = hold(3).await;
         let shown = [show(&site, &[&earlier]).await, show(&site, &[&later]).await];
@@ -233,6 +239,7 @@ async fn highlight_in_a_diff_is_counted_on_each_side() {
         highlight = ['delete']
 "#;
     let site = OidcInbox::with_policy(rules).await;
+
     for (after, note, warning) in [
         (4, "", "\"delete\": 3 before, 4 after"),
         (3, "", "\"delete\": 3 before, 3 after"),

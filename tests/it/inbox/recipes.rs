@@ -96,15 +96,19 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
 async fn break_glass_approval_is_visible_to_everybody() {
     let mut browser = Browser::new(PHONE).await;
     let (site, mut chat, _endpoint) = with_chat(&recipe("Emergency deployments"), "APPROVED").await;
+
     let asked = |reason| RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),
         context: deploy("api", 42).context,
         ..with_reason(reason, request("prod", "emergency_deploy"))
     };
+
     assert_eq!(refusal(&site.backend.ask(asked("")).await.unwrap_err()).1, "FIELD_INVALID");
+
     let held = site.backend.require_pending(asked("checkout is down")).await.id;
     let by_token = site.process.caller("alice").await.decide(&held, Decision::Approve).await;
     assert_eq!(refusal(&by_token.unwrap_err()).1, "LOGIN_REQUIRED");
+
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url(&format!("/approvals/{held}"))).await;
     browser.see("High severity").await;
@@ -112,6 +116,7 @@ async fn break_glass_approval_is_visible_to_everybody() {
     browser.press("link", "Log in as alice").await;
     browser.press("button", "Approve once").await;
     browser.see("Approved, not used yet").await;
+
     assert!(chat.next().await.json().to_string().contains("without a second person"));
     assert_eq!(site.ask(asked("checkout is down")).await.outcome(), Outcome::Approved);
 }

@@ -39,12 +39,14 @@ async fn gate_and_stop_page_answer_beside_ten_searches() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let bob = Reader::new(&site, "bob", &["approvers"]).await;
     let (search, link) = search_for_old_approval(&site).await;
+
     let (pages, _, answer) = tokio::join!(
         biased;
         join_all((0..10).map(|_| alice.read(&search))),
         bob.read("/stop"),
         site.backend.require("w1", "delete_workspace"),
     );
+
     assert_eq!(answer.outcome(), Outcome::Pending);
     for page in pages.iter().filter(|page| !page.contains(&link)) {
         check(page, &["so far", "Searched back to", "Search further back"], &[]);

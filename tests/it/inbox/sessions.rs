@@ -67,6 +67,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
 "#;
     let site = OidcInbox::with_policy(rules).await;
     *site.provider.forged.lock() = json!({ "groups": [] });
+
     let for_name = async |workspace: &str, name: &str| {
         let on_behalf_of = name.to_owned();
         let context = Some(context(&[("disk", 47.25)]));
@@ -78,10 +79,12 @@ async fn on_behalf_of_person_sees_only_the_state() {
         site.backend.require_pending(asked).await.id
     };
     let own = for_name("w1", "nobody").await;
+
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.press("link", "Log in as nobody").await;
     browser.see("Wipe in w1").await;
     browser.see("pending, ").await;
+
     let texts =
         "return (await page.locator('body').innerText()) + await page.locator('button').count()";
     let shown = browser.run(texts).await.to_string();
@@ -89,9 +92,11 @@ async fn on_behalf_of_person_sees_only_the_state() {
     for hidden in ["secret", "47.25", "backend", "History"] {
         assert!(!shown.contains(hidden), "{hidden}: {shown}");
     }
+
     site.process.caller("alice").await.approve(&own).await;
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.see("approved, ").await;
+
     for name in ["the agent of nobody", "alice"] {
         let other = for_name(&format!("for {name}"), name).await;
         browser.open(&site.url(&format!("/approvals/{other}"))).await;
@@ -128,6 +133,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     let site = OidcInbox::with_policy(rule).await;
     let first = site.request("w1", "wipe").await;
     let second = site.request("w2", "wipe").await;
+
     let refused = site
         .process
         .caller("alice")
@@ -136,12 +142,14 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
         .await;
     let refused = refused;
     assert_error(refused, Code::PermissionDenied, "LOGIN_REQUIRED");
+
     site.log_in(&mut browser, "alice", "/").await;
     browser.press("link", "Wipe in w1").await;
     browser.press("link", "Sign in again to decide").await;
     browser.press("link", "Log in as alice").await;
     browser.press("button", "Approve once").await;
     browser.see("Approved, not used yet").await;
+
     // One login is enough for a summary page.
     let [third, fourth] = [site.request("w3", "wipe").await, site.request("w4", "wipe").await];
     browser.open(&site.url(&format!("/review?approval={third}&approval={fourth}"))).await;
@@ -149,9 +157,11 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.press("link", "Log in as alice").await;
     browser.press("button", "Approve all 2").await;
     browser.see("2 of 2 decisions recorded").await;
+
     // Those logins were for those decisions.
     browser.open(&site.url(&format!("/approvals/{second}"))).await;
     browser.see("Sign in again to decide").await;
+
     // A denial needs a login, too.
     let own = for_person("alice", request("w5", "wipe"));
     let own = site.backend.require_pending(own).await.id;
@@ -161,6 +171,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.start_denial("a mistake").await;
     browser.press("button", "Deny").await;
     browser.see("Denied by alice").await;
+
     assert_eq!(site.backend.state(&second).await, ApprovalState::Pending);
 }
 
@@ -169,6 +180,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
 async fn login_with_invalid_id_token_claims_is_rejected() {
     let mut browser = Browser::new(PHONE).await;
     let site = OidcInbox::new().await;
+
     for forged in [
         json!({ "nonce": "another" }),
         json!({ "aud": "approval-authority" }),
@@ -180,6 +192,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
         browser.open(&site.url("/")).await;
         browser.press("link", "Log in as alice").await;
         browser.see("Sign-in failed").await;
+
         let cookies = "return (await context.cookies()).map((one) => one.name)";
         let cookies = browser.run(cookies).await;
         let mut names = cookies.as_array().unwrap().iter().filter_map(|name| name.as_str());
@@ -227,12 +240,14 @@ async fn resuming_a_stop_can_need_a_fresh_login() {
 "#;
     let site = OidcInbox::with_policy(rules).await;
     site.request("w1", "wipe").await;
+
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url("/stop")).await;
     browser.run("await page.getByLabel('Reason for stopping').fill('an agent runs wild')").await;
     browser.press("button", "Continue").await;
     browser.press("button", "Stop everything").await;
     browser.see_one_request_end().await;
+
     browser.press("link", "Sign in again to resume").await;
     browser.press("link", "Log in as bob").await;
     browser.run("await page.getByLabel('Reason for resuming').fill('it is off')").await;
@@ -264,13 +279,16 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
     let site = OidcInbox::new().await;
     let verifier = "a-verifier-that-only-the-terminal-knows-0123456";
     let challenge = encoded(Sha256::digest(verifier));
+
     browser.open(&site.url(&format!("/terminal?port=9&challenge={challenge}"))).await;
     browser.press("link", "Log in as alice").await;
     browser.see("Sign in your terminal?").await;
+
     let link = browser.run("return await page.getByRole('link').getAttribute('href')").await;
     let link = Url::parse(link.as_str().unwrap()).unwrap();
     assert_eq!((link.host_str(), link.port()), (Some("127.0.0.1"), Some(9)));
     let (_, code) = link.query_pairs().next().unwrap();
+
     // The code is in the address of the page, and so in logs. The seal is only in the link.
     let (seen_in_logs, _) = code.rsplit_once('.').unwrap();
     let client = Client::builder().no_proxy().build().unwrap();
@@ -281,9 +299,12 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
         let answer = client.post(site.url("/token")).body(form).send().await.unwrap();
         (answer.status(), answer.text().await.unwrap())
     };
+
     assert_eq!(token(seen_in_logs, verifier).await.0, StatusCode::BAD_GATEWAY);
+
     let (status, token) = token(&code, verifier).await;
     assert_eq!(status, StatusCode::OK);
+
     let alice = Caller::with_token(site.process.address, &token).await;
     alice.approve(&site.request("w1", "delete_workspace").await).await;
 }
@@ -296,26 +317,31 @@ async fn failed_form_submission_keeps_the_typed_reason() {
     let site = OidcInbox::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
+
     let database = site.database.connect().await;
     let rename = async |from: &str, to: &str| {
         let rename = format!("ALTER TABLE approval_authority.{from} RENAME TO {to}");
         database.batch_execute(&rename).await.unwrap();
     };
+
     rename("sessions", "away").await;
     phone.start_denial("w1 has the only backup").await;
     phone.press("button", "Deny").await;
     phone.see("Try again to deny").await;
     phone.check().await;
+
     rename("away", "sessions").await;
     database.batch_execute("DELETE FROM approval_authority.sessions").await.unwrap();
     phone.press("button", "Try again to deny").await;
     phone.see("Your session has expired").await;
+
     let log_in = "
         const [login] = await Promise.all([context.waitForEvent('page'), page.getByRole('link', { name: 'Sign in' }).click()]);
         await login.getByRole('link', { name: 'Log in as alice' }).click();
         await login.getByText('Delete workspace w1?').waitFor();
         await login.close()";
     phone.run(log_in).await;
+
     // The page ignores a second click within a second. It always accepts a key.
     phone.run("await page.getByRole('button', { name: 'Try again to deny' }).press('Enter')").await;
     phone.see("Denied by alice").await;
@@ -333,6 +359,7 @@ async fn two_links_can_be_opened_before_the_login() {
         let id = site.request(workspace, "delete_workspace").await;
         urls.push(site.url(&format!("/approvals/{id}")));
     }
+
     let open = format!(
         "const urls = {};
         const pages = [];
@@ -355,6 +382,7 @@ async fn two_links_can_be_opened_before_the_login() {
         return pages.map((one) => one.url())",
         json!(urls)
     );
+
     assert_eq!(phone.run(&open).await, json!(urls));
 }
 

@@ -55,11 +55,13 @@ async fn workspace_that_imitates_another_is_listed_with_its_whole_id() {
         name(&site, workspace, "Payments").await;
         site.request(workspace, "delete_workspace").await;
     }
+
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/").await;
     for workspace in [PAYMENTS, imitation] {
         check(&page, &[&format!("workspace id: <bdi>{workspace}</bdi>")], &[]);
     }
+
     // Three requests form a group.
     name(&site, SEARCH, "Search").await;
     site.request(SEARCH, "delete_workspace").await;
@@ -114,8 +116,10 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
         let context = json!({ "amount": amount });
         ids.push(site.backend.require_pending(request_with(PAYMENTS, "refund", context)).await.id);
     }
+
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
+
     assert_eq!(selected(&page, &ids), [true, true, true, false]);
     assert_eq!(page.matches(">amount<").count(), 1, "only the cut one is repeated: {page}");
 }
@@ -132,9 +136,11 @@ async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
         .require_pending(with_reason(reason, request(PAYMENTS, "delete_workspace")))
         .await
         .id;
+
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
     phone.see("#5c21d8a4 (Payments)").await;
     phone.picture("uuid-390").await;
+
     let lines = "return await page.locator('.question').evaluate((heading) =>
         Math.round(heading.clientHeight / parseFloat(getComputedStyle(heading).lineHeight)))";
     assert_eq!(phone.run(lines).await, 2);

@@ -22,6 +22,7 @@ async fn no_page_shows_the_whole_id_of_a_named_workspace() {
     for workspace in [ROOT, VISION] {
         platform.caller(User::Owner).await.stop(workspace, "nightly-agent").await.unwrap();
     }
+
     let requester = format!("requester=tokens:workspace-server&on_behalf_of={}", User::Member.id());
     let pages = [
         ("list", "/".to_owned()),
@@ -34,6 +35,7 @@ async fn no_page_shows_the_whole_id_of_a_named_workspace() {
         ("stop", "/stop".to_owned()),
         ("stop-check", format!("/stop/check?workspace={VISION}")),
     ];
+
     for user in [User::Lead, User::OnCall] {
         let mut phone = platform.phone(user, &platform.tenant_url("/")).await;
         for (name, path) in &pages {

@@ -57,6 +57,7 @@ async fn link_names_a_request_and_its_namespace_but_not_the_server() {
 async fn name_gets_the_ids_that_the_caller_may_list() {
     let platform = Platform::new().await;
     platform.hold(User::Member.deletes(VISION)).await;
+
     for command in [
         "pending --workspace",
         "list --workspace",
@@ -67,9 +68,11 @@ async fn name_gets_the_ids_that_the_caller_may_list() {
         let command = format!("{command} vision-prod");
         let text = output(&platform, User::Lead, &command).await;
         assert_text(&text, &[VISION], &[RESEARCH_VISION, "Research"]);
+
         let text = output(&platform, User::Owner, &command).await;
         assert_text(&text, &[VISION, RESEARCH_VISION], &["spelling"]);
     }
+
     // Neither workspace was chosen for the stop.
     for workspace in [VISION, RESEARCH_VISION] {
         platform.hold(User::Member.deletes(workspace)).await;

@@ -75,8 +75,10 @@ async fn replay_passes_only_if_the_proxy_repeats_its_own_consuming_check() {
         let Fixture { database: _database, server: _server, backend: proxy, alice, .. } =
             Fixture::with_policy(&enforcing()).await;
         let delete = "DELETE /workspaces/w1";
+
         assert_eq!(answer(&proxy, delete, &[]).await, PENDING);
         let id = alice.approve(&alice.newest().await.id).await.id;
+
         for (user, line, expected) in [
             ("sam", delete, [PENDING, "repeated", replay, replay]),
             ("kim", "POST /refunds/w1?amount=5", [PENDING, "repeated", "repeated", replay]),

@@ -78,6 +78,7 @@ fn uncommented(draft: &Draft) -> Draft {
 #[test]
 fn draft_without_a_description_has_one_action_for_each_write() {
     let draft = without_description(&options()).unwrap();
+
     assert_treats(
         &draft,
         &[
@@ -95,6 +96,7 @@ fn draft_without_a_description_has_one_action_for_each_write() {
     );
     assert!(draft.warnings[0].contains("cannot find GET requests that write"));
     assert!(draft.text.lines().count() <= 51, "{}", draft.text);
+
     let target = "/repos/agent/demo?force=1&token=s3cret";
     let request = HttpRequest { method: "DELETE", target, ..Default::default() };
     assert_eq!(title(&draft, &request), "DELETE /repos/agent/demo?force=1&token=… on shop");
@@ -107,9 +109,11 @@ fn appended_routes_are_tried_before_the_held_wildcard() {
         format!("[[backends.shop.routes]]\nrequest = \"{request}\"\n{keys}\n")
     };
     let gate = "action = \"named\"\nworkspace_id = \"shop\"";
+
     draft.text += "[actions.named]\n";
     draft.text += &(route("POST /{index}/_search", "allow = true") + &route("PUT /a/{b}", gate));
     draft.text += &(route("PUT /{rest...}:get", "allow = true") + &route("GET /deploy", gate));
+
     assert_treats(
         &draft,
         &[
@@ -120,6 +124,7 @@ fn appended_routes_are_tried_before_the_held_wildcard() {
             ("GET /deploy", "named"),
         ],
     );
+
     for keys in ["allow = true", gate] {
         let errors = file::parse(&(draft.text.clone() + &route("POST /{all...}", keys)));
         assert!(errors.unwrap_err()[0].message.contains("unreachable"));
@@ -193,6 +198,7 @@ fn described_read_that_resembles_a_held_get_still_passes() {
 fn operations_that_share_a_path_are_held_if_any_writes() {
     let same = with_paths(json!({"/a/{x}": {"get": id("show")}, "/a/{y}/": {"get": id("purge")}}));
     assert_treats(&same, &[("GET /a/1", "shop_get"), ("GET /b", "allow")]);
+
     let with_action = |action: &str| {
         with_paths(json!({
             "/#Action=DescribeDBInstances": {"get": id("GET_DescribeDBInstances")},
@@ -205,6 +211,7 @@ fn operations_that_share_a_path_are_held_if_any_writes() {
         assert!(draft.allowed == 0 && draft.warnings[0].contains("needs a policy by hand"));
     }
     assert_treats(&with_action("ListTags"), &[("GET /?Action=ListTags", "allow")]);
+
     let unnamed = with_paths(json!({"/a*/delete": {"get": {}}}));
     assert_treats(&unnamed, &[("GET /ab/delete", "shop_get")]);
 }
@@ -220,10 +227,13 @@ fn post_that_sounds_like_a_read_is_held_and_offered() {
         "/users/{id}": {"post": id("listUserRoles")},
         "/lists": {"post": id("createList")},
     }));
+
     let offered = ["POST /logs/_search", "POST /users/1"];
     assert_treats(&draft, &offered.map(|line| (line, "shop_post")));
+
     let draft = uncommented(&draft);
     assert_treats(&draft, &offered.map(|line| (line, "allow")));
+
     let held = [
         "POST /a/_delete_by_query",
         "POST /a/_update_by_query",
@@ -270,7 +280,9 @@ fn external_operations_are_reported_and_no_credential_is_copied() {
         "/purge?key=s3cret": {"get": external},
         "/b": {"put": {"requestBody": body}},
     });
+
     let draft = draft(&json!({"openapi": "3.0.3", "servers": servers, "paths": paths}));
+
     assert!(draft.warnings[0].starts_with("2 of the operations and paths are only an external"));
     assert!(draft.warnings[1].contains("its secrets are not listed"));
     assert!(!draft.text.contains("s3cret"), "{}", draft.text);
@@ -291,6 +303,7 @@ fn secret_fields_are_listed_but_not_paging_tokens_or_write_only_fields() {
         "continuation_token": string,
         "manager": user,
     });
+
     let draft = draft(&json!({
         "openapi": "3.0.3",
         "components": {"schemas": {"User": {"allOf": [user, {"properties": properties}]}}},
@@ -299,6 +312,7 @@ fn secret_fields_are_listed_but_not_paging_tokens_or_write_only_fields() {
             "requestBody": {"content": {"application/json": {"schema": user}}},
         }}},
     }));
+
     assert!(draft.text.contains(r#" = ["bot_token", "pin", "pushSecret"]"#), "{}", draft.text);
 }
 
@@ -331,7 +345,9 @@ fn only_tools_with_the_read_only_hint_are_allowed() {
         tool("Sync", reads),
         json!({"name": "sync"}),
     ];
+
     let draft = from_tools(&tools, &options()).unwrap();
+
     let treated = ["status", "get_log", "drop_table", "Sync", "other"]
         .map(|one| call(&draft, one, &json!({})));
     assert_eq!(treated, ["allow", "get_log on shop", "allow", "Sync on shop", "refuse"]);

@@ -102,6 +102,7 @@ mod tests {
                     assert!(serde_json::from_slice::<Value>(export.out).is_err());
                 }
                 export.finish(&page(0, 0, token)).unwrap();
+
                 let expected = json::pretty(&page(3 * approvals, 3 * uses, token)).unwrap();
                 assert_eq!(
                     serde_json::from_slice::<Value>(&written).unwrap(),

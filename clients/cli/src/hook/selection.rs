@@ -193,10 +193,12 @@ mod tests {
         let built_in = Selection::default();
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, "[[rule]]\nid = 'a'\nmessage = 'A'\ncommands = ['echo two']").unwrap();
+
         let added = Selection { rules: Some(file.path().to_owned()), ..Selection::default() };
         let skipped = vec![parse_rule("git-discard").unwrap()];
         let reduced = Selection { skipped, ..Selection::default() };
         let all = Selection { all: true, ..Selection::default() };
+
         for (command, expected) in [
             ("ls", [false, false, false, true]),
             ("rm -rf /srv/dist", [false, false, false, true]),

@@ -250,9 +250,11 @@ mod tests {
             (r#"{"id":1,"result":{"mean":NaN}}"#, Some(Unknown)),
         ];
         let output: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
+
         let mut client = tempfile::tempfile().unwrap();
         let mut results = Vec::new();
         copy(output.as_bytes(), || &client, |seen| results.push(seen.report.result)).unwrap();
+
         assert_eq!(results, lines.iter().filter_map(|(_, result)| *result).collect::<Vec<_>>());
         client.rewind().unwrap();
         assert!(io::read_to_string(client).unwrap() == output);

@@ -179,6 +179,7 @@ sql:
     #[test]
     fn summary_shows_short_values_and_abbreviates_long_ones() {
         assert_eq!(summary(&context(&json!({})), &[]), "");
+
         let long = json!({
             "ids": vec![1_000_000; 32_000],
             "name": "prod\u{202e}",
@@ -189,6 +190,7 @@ sql:
             "x".repeat(19)
         );
         assert_eq!(summary(&context(&long), &[]), expected);
+
         let many: Map<_, _> =
             (0..1_000).map(|number| (format!("m{number:03}"), json!(true))).collect();
         let summary = summary(&context(&many.into()), &["m700".to_owned()]);

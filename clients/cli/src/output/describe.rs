@@ -359,12 +359,15 @@ mod tests {
             };
             question(&approval, &ActionPolicy::default()).unwrap()
         };
+
         let delete = "Delete workspace w1";
         assert_eq!(asked(delete, ""), "Delete workspace w1, requested by tokens:backend");
+
         for (name, shown) in [("sam", "sam"), ("Sam S", r#""Sam S""#), ("a\"?\n", r#""a\"?↵""#)] {
             let expected = format!("Delete workspace w1, requested by tokens:backend for {shown}");
             assert_eq!(asked(delete, name), expected);
         }
+
         assert!(asked("Delete \u{1b}[2J", "").starts_with(r"Delete \u{1b}[2J, requested"));
     }
 

@@ -132,6 +132,7 @@ mod tests {
             assert_eq!(wrap(&text, 22), expected);
             assert_eq!(wrap(&text, 3), expected, "no narrower than that");
         }
+
         let long = wrap(&"x".repeat(100), 40);
         let widths: Vec<usize> = long.lines().map(str::len).collect();
         assert_eq!(widths, [40, 40, 40, 19]);

@@ -82,6 +82,7 @@ org
     └── w2
 w3
 ";
+
         assert_eq!(drawn(&rows), expected);
     }
 

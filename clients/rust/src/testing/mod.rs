@@ -178,19 +178,24 @@ mod tests {
         let fake = FakeGate::default();
         let gate = fake.gate();
         let deletion = |workspace, user| Operation::new(workspace, "delete", User::named(user));
+
         let held = async |operation| match gate.require(operation).await {
             Err(ApprovalError::Pending(pending)) => pending.approval.id,
             other => panic!("{other:?}"),
         };
+
         let first = held(deletion("w1", "sam")).await;
         fake.approve(&held(deletion("w1", "sam")).await);
         held(deletion("w2", "sam")).await;
         held(deletion("w1", "kim")).await;
+
         let permit = gate.require(deletion("w1", "sam")).await.unwrap();
         permit.report(OperationResult::Succeeded).await.unwrap();
         assert_eq!(fake.approvals()[0].result(), proto::OperationResult::Succeeded);
+
         let again = gate.require(deletion("w1", "sam")).approval_id(first).await;
         assert!(matches!(again, Err(ApprovalError::Call(error)) if error.state().is_some()));
+
         fake.deny(&held(deletion("w1", "sam")).await, "not now");
         let denied = gate.require(deletion("w1", "kim")).await;
         assert!(

@@ -249,6 +249,7 @@ fn a_hash_is_read_back_from_its_digits_and_its_bytes() {
 fn only_64_lower_case_digits_are_a_hash() {
     let digits = "ab".repeat(32);
     assert!(RequestHash::parse(&digits).is_ok());
+
     for wrong in [
         String::new(),
         digits.to_uppercase(),
@@ -276,6 +277,7 @@ fn null_or_blank_field_counts_as_missing() {
     let context = Context::from_canonical(
         r#"{"a":null,"b":"","g":" \u200b","c":0,"d":false,"e":{},"\u0007":"x"}"#,
     );
+
     for (member, is_there) in [
         ("a", false),
         ("b", false),

@@ -70,9 +70,11 @@ mod tests {
             request.operation.on_behalf_of = Some(OnBehalfOf::parse("kim").unwrap());
             request.self_approval = true;
         });
+
         let check = |name: &str, now: Timestamp| {
             check_self_approval(&pending, &Actor::example(name), &lifted, &People::default(), now)
         };
+
         assert_eq!(check("kim", pending.request.create_time), Err(Error::LiftedByCaller));
         assert_eq!(check("sam", pending.request.create_time), Ok(()));
         assert_eq!(check("kim", lifted[0].end_time), Ok(()));

@@ -50,6 +50,7 @@ mod tests {
         let [finance, security, legal] = ["finance", "security", "legal"];
         let both = [finance, security];
         let all = [finance, security, legal];
+
         for (groups, persons, expected) in [
             (&[][..], vec![], true),
             (&both, vec![vec![&finance], vec![&security]], true),

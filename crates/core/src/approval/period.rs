@@ -62,6 +62,7 @@ mod tests {
     #[test]
     fn operation_belongs_to_the_periods_of_its_request_and_of_its_run() {
         let period = Period::new(Some(at(10)), Some(at(20))).unwrap();
+
         for (requested, ran, expected) in [
             (9, None, false),
             (10, None, true),
@@ -77,6 +78,7 @@ mod tests {
                 "{requested} {ran:?}"
             );
         }
+
         assert_eq!([9, 10].map(|time| period.is_cut_by(at(time))), [false, true]);
         assert!(Period::new(Some(at(10)), Some(at(10))).is_err());
     }

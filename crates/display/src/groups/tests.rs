@@ -26,6 +26,7 @@ fn positions(marks: Vec<Rarity>) -> Vec<usize> {
 #[test]
 fn name_that_breaks_the_pattern_is_unusual() {
     let summary = Summary::default();
+
     for (names, expected) in [
         (&["preview-9", "preview-1001", "payments-prod", "preview-77"][..], &[2][..]),
         (&["preview-1", "preview-2-prod", "preview-3"], &[1]),
@@ -38,6 +39,7 @@ fn name_that_breaks_the_pattern_is_unusual() {
         let as_id = names.iter().map(|name| in_workspace(name, ""));
         let as_name = names.iter().map(|name| in_workspace("0193b6f2", name));
         let renamed = names.iter().map(|name| in_workspace(name, "Preview"));
+
         for all in [Vec::from_iter(as_id), as_name.collect(), renamed.collect()] {
             let marks = unusual(all.iter().map(|approval| (approval, &summary)));
             assert_eq!(positions(marks), expected, "{names:?}");
@@ -55,6 +57,7 @@ fn parameters_that_differ_from_the_majority_are_unusual() {
         r#"{"id":5}"#,
     ];
     let nested = [r#"{"a":{"db":"tmp_1"}}"#, r#"{"a":{"db":"orders"}}"#, r#"{"a":{"db":"tmp_2"}}"#];
+
     for (contexts, expected) in [
         (&[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":3}"#][..], &[][..]),
         (&forced, &[1, 3, 4]),

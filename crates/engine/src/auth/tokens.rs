@@ -226,8 +226,10 @@ mod tests {
             "{twice}{twice}\n[[tokens]]\nsubject = \"\"\nsha256 = \"aa_secret\"\n\
              [[tokens]]\nsubject = \"b\"\nsha256 = \"{hash}\"\nexpires = 2026-06-01\n"
         );
+
         let errors = Tokens::parse(&text).unwrap_err();
         let reported: Vec<String> = errors.iter().map(FileError::to_string).collect();
+
         let expected = [
             "line 5: another entry has the same sha256",
             "line 11: the name must not be empty",
@@ -255,6 +257,7 @@ mod tests {
     #[test]
     fn parse_errors_do_not_leak_a_misplaced_token() {
         let token = new_token();
+
         for line in [
             format!("sha256 = \"{token}\""),
             format!("sha256 = {token}"),

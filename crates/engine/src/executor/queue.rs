@@ -126,17 +126,21 @@ mod tests {
         tokio::time::advance(took).await;
         let ended = Instant::now();
         let [single, three] = [1, 3].map(|answered| ExpectedCallers::after(began, answered, 0));
+
         assert!(queues.push(&lane, vec![1]));
         queues.gather(&lane, single, 128).await;
         assert_eq!(Instant::now(), ended, "a single caller does not wait");
+
         let late = async {
             tokio::time::sleep(took / 2).await;
             assert!(!queues.push(&lane, vec![2, 3]));
         };
         tokio::join!(queues.gather(&lane, three, 128), late);
         assert_eq!(Instant::now(), ended + took / 2, "all are here");
+
         queues.gather(&lane, ExpectedCallers::after(began, 9, 0), 3).await;
         assert_eq!(Instant::now(), ended + took / 2, "no more fit into a batch");
+
         let others = ExpectedCallers::after(ended, 9, 3);
         queues.gather(&lane, others, 128).await;
         assert_eq!(Instant::now(), ended + took, "they do not come back");

@@ -52,19 +52,25 @@ mod tests {
         let at = |revision| Position { revision, tag: revision };
         let log = Namespace::default_namespace;
         let since = |lag: &LagTracker| lag.0.get(&log()).map(|(_, since)| *since);
+
         let mut lag = LagTracker::default();
         lag.observe(log(), Some(at(3)), at(3));
         assert_eq!(since(&lag), None, "it is at the end");
+
         lag.observe(log(), Some(at(3)), at(5));
         let first = since(&lag).unwrap();
         lag.observe(log(), Some(at(4)), at(9));
         assert_eq!(since(&lag), Some(first), "it has not come to 5");
+
         lag.observe(log(), Some(at(5)), at(12));
         assert!(since(&lag).unwrap() > first, "it keeps up with a busy log");
+
         lag.observe(log(), None, at(12));
         assert!(since(&lag).is_some(), "it has yet to begin");
+
         lag.observe(log(), Some(at(1)), at(1));
         assert_eq!(since(&lag), None, "the log is another one");
+
         lag.observe(log(), Some(at(1)), at(2));
         lag.retain(|_, _| false);
         assert_eq!(lag.longest(), Duration::ZERO);

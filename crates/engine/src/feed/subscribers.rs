@@ -175,12 +175,15 @@ mod tests {
             subscribers.park(id);
             (id, woken)
         });
+
         for (revision, team) in [(1, "blue"), (2, "red"), (3, "red"), (4, "blue")] {
             subscribers.wake(&event(revision, team));
         }
+
         assert!(red.1.notified().now_or_never().is_some());
         assert_eq!(subscribers.unpark(red.0, at(4)), Some(at(1)));
         assert_eq!(subscribers.unpark(red.0, at(4)), None);
+
         assert!(green.1.notified().now_or_never().is_none());
         assert_eq!(subscribers.unpark(green.0, at(4)), Some(at(4)));
     }

@@ -37,6 +37,7 @@ fn signatures_are_checked_as_in_the_vectors() {
     let vectors = vectors();
     let keys = [PublicKey::parse(vectors["key"].as_str().unwrap()).unwrap()];
     let passkeys = PasskeyList::parse(&vectors["passkeys"].to_string()).unwrap();
+
     for case in vectors["signed_cases"].as_array().unwrap() {
         let check = |passkeys: Option<&PasskeyList>| match Receipt::check(
             &case["receipt"].to_string(),
@@ -48,9 +49,11 @@ fn signatures_are_checked_as_in_the_vectors() {
             Err(VerifyError::CannotVerify(why)) => (2, why),
         };
         let name = &case["name"];
+
         let (exit, text) = check(Some(&passkeys));
         assert_eq!(case["exit"], exit, "{name}: {text}");
         assert!(text.contains(case["says"].as_str().unwrap()), "{name}: {text}");
+
         let (exit, text) = check(None);
         assert_eq!(case["exit_without_passkeys"], exit, "{name}: {text}");
         assert!(!text.contains("'s passkey"), "{name}: {text}");
@@ -82,17 +85,21 @@ fn group_is_signed_as_in_the_vectors() {
         approval_id: uuid::Uuid::from_u128(own.approval_id.as_u128() + offset),
         ..own.clone()
     });
+
     let group = StatementGroup::new(&statements, &[9; 32]).unwrap();
     let signatures = group.signatures(&known.assertion).unwrap();
+
     assert_eq!(signatures[0], known);
     for (signature, statement) in signatures.iter().zip(&statements) {
         assert_eq!(verify(signature).as_ref(), Ok(statement));
     }
+
     let salt = |signature: &Signature| {
         serde_json::from_str::<Value>(&signature.statement).unwrap()["salt"].take()
     };
     assert_ne!(salt(&signatures[0]), salt(&signatures[1]), "one salt would disclose the others");
     assert_ne!(group.challenge().len(), 32, "the length of a sign-in's challenge");
+
     let other = StatementGroup::new(&statements[..2], &[9; 32]).unwrap();
     assert_eq!(other.signatures(&known.assertion), None);
 }
@@ -110,12 +117,14 @@ fn keys_are_encoded_as_in_the_vectors() {
 fn policy_and_dates_determine_which_verdicts_need_a_signature() {
     let action = |name: &str| Action::parse(name).unwrap();
     let at = |time: i64| Timestamp::from_microsecond(time).unwrap();
+
     let mut requirements = Requirements {
         confirms: [(None, true), (Some(action("read")), false)].into(),
         since: [(None, at(10)), (Some(action("purge")), at(20))].into(),
         ..Requirements::default()
     };
     assert!(!requirements.needs_signature(&action("drop"), "tokens:alice", 10));
+
     requirements.other_logins = Some(vec!["corp".to_owned()]);
     for (name, approver, time, expected) in [
         ("drop", "passkeys:alice", 10, true),

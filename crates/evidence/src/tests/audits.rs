@@ -49,6 +49,7 @@ fn audit_finds_a_required_group_without_an_approver() {
 #[test]
 fn audit_needs_a_different_principal_for_each_place_of_a_group() {
     let dba = Principal::parse("corp:dba").unwrap();
+
     for (approvers, is_enough) in
         [(["corp:dana", "corp:dana"], false), (["corp:dana", "corp:jonas"], true)]
     {
@@ -62,6 +63,7 @@ fn audit_needs_a_different_principal_for_each_place_of_a_group() {
                 approval.status.verdicts.push(verdict.clone());
             }
         }
+
         assert_eq!(!audit_error(&events).contains("too few verdicts"), is_enough);
     }
 }
@@ -112,6 +114,7 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
         Checkpoint { size: 280, root: root_of(&log.leaves[..280]), ..log.checkpoint.clone() };
     let level = log.tiles.0.range((1, 0)..(2, 0));
     let roots: Vec<Hash> = level.flat_map(|(_, tile)| tile).copied().collect();
+
     let audit = |altered: Option<usize>, roots: &[Hash], checkpoints: &[Checkpoint]| {
         let mut leaves = log.leaves.clone();
         altered.into_iter().for_each(|leaf| leaves[leaf] = leaf_hash(b"another"));
@@ -124,8 +127,10 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
             Log { tree: check.finish(), floor: 700, newest: 700, oldest_time: None, time: 0 };
         Audit::new(stored.into(), Arc::default()).end().map_err(|error| error.to_string())
     };
+
     let newest = std::slice::from_ref(&log.checkpoint);
     assert!(audit(None, &roots, &[log.checkpoint.clone(), older.clone()]).is_ok());
+
     let both = [log.checkpoint.clone(), older];
     for (leaf, roots, checkpoints, expected) in [
         (300, &roots[..], newest, "revision 289 to 304 was"),

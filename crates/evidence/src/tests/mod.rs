@@ -264,6 +264,7 @@ fn exit(checked: Result<impl Sized, VerifyError>) -> u8 {
 fn receipts_are_written_and_checked_as_in_the_vectors() {
     let known: Value = serde_json::from_str(VECTORS).unwrap();
     let made = vectors();
+
     if made["key"] != known["key"] || made["cases"] != known["cases"] {
         let file = tempfile::env::temp_dir().join("receipts.json");
         std::fs::write(&file, serde_json::to_string_pretty(&made).unwrap() + "\n").unwrap();
@@ -272,12 +273,14 @@ fn receipts_are_written_and_checked_as_in_the_vectors() {
             file.display()
         );
     }
+
     let key = PublicKey::parse(known["key"].as_str().unwrap()).unwrap();
     for case in known["cases"].as_array().unwrap() {
         let checked =
             Receipt::check(&case["receipt"].to_string(), std::slice::from_ref(&key), None);
         assert_eq!(Value::from(exit(checked)), case["exit"], "{}", case["name"]);
     }
+
     let good = known["cases"][0]["receipt"].to_string();
     assert_eq!(exit(Receipt::check(&good, &[], None)), 2, "without a key");
 }
@@ -316,12 +319,14 @@ fn no_bit_of_a_receipt_can_be_flipped() {
     let log = log();
     let receipt = log.receipt().text().unwrap();
     let keys = [log.key.public().clone()];
+
     let story = Receipt::check(&receipt, &keys, None).unwrap().to_string();
     assert!(story.contains("corp:alice approved; the quorum was reached: as discussed"), "{story}");
     assert!(
         story.contains("reported that the operation succeeded") && !story.contains('\u{1b}'),
         "{story}"
     );
+
     for at in 0..receipt.len() {
         let mut bytes = receipt.clone().into_bytes();
         bytes[at] ^= 1 << (at % 8);
@@ -334,15 +339,18 @@ fn no_bit_of_a_receipt_can_be_flipped() {
 fn other_implementations_agree() {
     let log = log();
     let note = log.key.sign(&log.checkpoint.to_string());
+
     let verifier = StandardVerifier::new(&log.key.public().to_string()).unwrap();
     let verifiers = VerifierList::new(vec![Box::new(verifier)]);
     let parsed = Note::from_bytes(note.as_bytes()).unwrap();
     assert_eq!(parsed.verify(&verifiers).unwrap().0.len(), 1);
+
     let checkpoint = tlog_tiles::Checkpoint::from_bytes(parsed.text()).unwrap();
     assert_eq!(
         (checkpoint.origin(), checkpoint.size(), checkpoint.hash().0),
         (&*log.checkpoint.origin, 700, log.checkpoint.root)
     );
+
     for index in [0, 3, 15, 16, 255, 256, 511, 512, 687, 688, 698, 699] {
         let path = log.tiles.proof(index, 700).expect("all tiles are there");
         let path = path.into_iter().map(tlog_tiles::Hash).collect();
@@ -356,7 +364,9 @@ fn unsigned_checkpoint_is_rejected() {
     let log = log();
     let keys = [log.key.public().clone()];
     let checkpoint = log.checkpoint.to_string();
+
     assert_eq!(Checkpoint::verify(&log.key.sign(&checkpoint), &keys), Ok(log.checkpoint.clone()));
+
     for unsigned in [
         "",
         "\n",
@@ -366,6 +376,7 @@ fn unsigned_checkpoint_is_rejected() {
     ] {
         assert!(Checkpoint::verify(unsigned, &keys).is_err(), "{unsigned:?}");
     }
+
     for key in ["", "a+b", "approvals.example.com+00000000+AAAA"] {
         assert!(PublicKey::parse(key).is_err(), "{key}");
     }

@@ -62,15 +62,18 @@ fn missing_comparison_says_why() {
     let now = pending("2", "Run date", &json!({"command": "date"}));
     let erase_time = Some(Timestamp::default());
     let erased = (Approval { erase_time, ..earlier.0.clone() }, context(&json!({})));
+
     let after_run = |id: &str| {
         let last_run = Some(Run { approval_id: id.to_owned(), ..Run::default() });
         let series = Some(SeriesStatus { last_run, ..SeriesStatus::default() });
         (Approval { series, ..now.0.clone() }, now.1.clone())
     };
+
     let plain = ActionPolicy::default();
     let fields = [("command".to_owned(), "shell".to_owned())].into();
     let shell = ActionPolicy { fields, ..ActionPolicy::default() };
     let with_diff = rule(&[]);
+
     for (now, earlier, rule, why) in [
         (&now, Some(&earlier), &shell, "That was a different operation"),
         (&now, Some(&erased), &plain, "Its parameters were erased"),
@@ -81,6 +84,7 @@ fn missing_comparison_says_why() {
         let Comparison { heading, summary, .. } = compare(now, earlier, rule);
         assert!(heading.starts_with("Not compared") && summary == why, "{heading}: {summary}");
     }
+
     assert_eq!(
         compare(&after_run("1"), Some(&earlier), &plain).heading,
         "Compared with the last run"
@@ -105,7 +109,9 @@ fn change_stays_visible_with_its_parents_and_their_names() {
         let spec = json!({"labels": labels, "replicas": replicas});
         pending("1", "Apply", &json!({"kind": "Deployment", "metadata": metadata, "spec": spec}))
     };
+
     let found = compare(&manifest(0), Some(&manifest(12)), &ActionPolicy::default());
+
     let expected = [
         "  kind: Deployment",
         "  metadata:",

@@ -89,6 +89,7 @@ mod tests {
             ("deploy staging --check", "/srv/a", None),
         ] {
             let earlier = parameters("deploy staging --check", "/srv/a");
+
             let marks = parameters(command, directory).with_changes_marked(earlier).map(
                 |(mut all, replaced)| {
                     let lines = all.rows.iter_mut().flat_map(|row| row.lines_mut());

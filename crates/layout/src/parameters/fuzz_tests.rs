@@ -166,10 +166,13 @@ proptest! {
             money: [("amount".into(), euros)].into(),
             ..ActionPolicy::default()
         };
+
         let page = Parameters::new(&context, &rule);
         let marks = page.highlighted().flat_map(|(_, line)| &line.matches);
         let marked: BTreeSet<String> = marks.map(|mark| mark.pattern.clone()).collect();
+
         let scanned = highlights(&context, &rule).into_iter().map(|found| found.pattern);
+
         prop_assert_eq!(scanned.collect::<BTreeSet<_>>(), marked);
     }
     #[test]

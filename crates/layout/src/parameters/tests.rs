@@ -83,6 +83,7 @@ fn proxied_json_keeps_its_digits_and_lines() {
 #[test]
 fn different_values_never_look_the_same() {
     let long = "b".repeat(99);
+
     for (one, other) in [
         (json!({"a": true}), json!({"a": "true"})),
         (json!({"a": 1}), json!({"a": "1"})),
@@ -220,6 +221,7 @@ fn highlight_matches_across_lines_and_list_items() {
         assert_eq!(highlights(&context, &rule).is_empty(), words.is_empty(), "{value}");
         words
     };
+
     for sql in
         ["a;\nDELETE\nFROM a", "DELETE \r\n\n\n\n\n\n  FROM a", "-- delete\t; DELETE\nFROM a"]
     {
@@ -228,6 +230,7 @@ fn highlight_matches_across_lines_and_list_items() {
     assert_eq!(marked(json!({ "args": ["rm", "-rf", "a".repeat(80)] })), ["rm", "-rf"]);
     assert_eq!(marked(json!({ "steps": [{ "args": ["rm", "-rf"] }] })), ["rm", "-rf"]);
     assert_eq!(marked(json!({ "script": "su\nsu" })), ["su", "su"]);
+
     let split = json!({ "before": "DELETE\nx\nFROM a", "after": "DELETE\nFROM a" });
     assert_eq!(marked(split), ["DELETE", "FROM"]);
     assert!(marked(json!({ "sql": "DELETE\nx\nFROM a" })).is_empty());
@@ -242,6 +245,7 @@ fn spacing_case_and_invisible_characters_do_not_evade_a_highlight() {
         assert_eq!(highlights(&context, &rule).is_empty(), marked == 0, "{value}");
         marked
     };
+
     for sql in [
         "drop table a",
         "Drop\t \u{a0}Table a",
@@ -253,6 +257,7 @@ fn spacing_case_and_invisible_characters_do_not_evade_a_highlight() {
             assert_eq!(count(json!({ "a": value })), 1, "{value}");
         }
     }
+
     assert_eq!(count(json!({"args": ["rm", "-rf", "/"], "options": {"force": true}})), 2);
     assert_eq!(count(json!({"a": "dropped table", "force": false})), 0);
     assert_eq!(

@@ -289,6 +289,7 @@ mod tests {
     fn conditions_evaluate_to_true_false_or_unknown() {
         let refund = |amount: Json| json!({ "amount": amount, "currency": "EUR", "test": false });
         let small = "context.currency == 'EUR' && context.amount > 0 && context.amount <= 20";
+
         for (amount, expected) in [
             (json!(20), Some(true)),
             (json!(0.01), Some(true)),
@@ -300,6 +301,7 @@ mod tests {
         ] {
             assert_eq!(holds(small, refund(amount.clone()), None), expected, "{amount}");
         }
+
         for (condition, expected) in [
             ("context.amount in [10, 20.0]", true),
             ("context.amount * 2.0 < 41.0", true),

@@ -218,6 +218,7 @@ mod tests {
     #[test]
     fn required_group_cannot_be_joined_by_naming_a_tenant() {
         let tenant = "groups = ['a:lead/{namespace}']; workspaces = ['*']";
+
         for (groups, is_valid) in [
             ("'a:lead/{namespace}', 'a:security'", true),
             ("'a:security/{namespace}'", true),
@@ -239,6 +240,7 @@ mod tests {
     #[test]
     fn one_group_has_one_meaning() {
         let tenant = "groups = ['a:lead/{namespace}']; workspaces = ['*']";
+
         for (other, is_valid) in [
             (tenant, true),
             ("groups = ['a:lead/{namespace}/{workspace}']", true),
@@ -250,6 +252,7 @@ mod tests {
         ] {
             assert_eq!(errors(&[tenant, other]).is_empty(), is_valid, "{other}");
         }
+
         let [x, y] =
             ["x", "y"].map(|name| format!("groups = ['a:{{workspace}}']; namespaces = ['{name}']"));
         assert_eq!(errors(&[&x, &x]), "");

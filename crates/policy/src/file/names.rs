@@ -179,6 +179,7 @@ mod tests {
     #[test]
     fn every_key_with_names_is_checked() {
         let binding = "[[bindings]]; role = 'viewer'; workspaces = ['*']";
+
         for (text, valid) in [
             (format!("{binding}; principals = ['NAME']"), "tokens:alice"),
             (format!("{binding}; groups = ['NAME']"), "tokens:leads"),
@@ -190,6 +191,7 @@ mod tests {
             for name in [valid, "corp:anybody"] {
                 assert_eq!(warnings(&text.replace("NAME", name)), [""; 0], "{text}");
             }
+
             for (name, why) in [("tokens:typo", "no token has"), ("token:a", "not configured")] {
                 let found = warnings(&text.replace("NAME", name));
                 let line = format!("line {}: ", text.split(';').count());

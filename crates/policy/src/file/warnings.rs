@@ -139,6 +139,7 @@ mod tests {
                  [[bindings]]\n{role}\ngroups = ['{bound}']\nworkspaces = ['*']\n\
                  [[bindings]]\n{all}\nprincipals = ['corp:alice']\nworkspaces = ['*']\n"
             );
+
             let warnings = file::warnings(&text, &file::parse(&text).expect(&text));
             let lines: Vec<usize> = warnings.iter().map(|warning| warning.line).collect();
             assert_eq!(lines, if is_bound { vec![] } else { vec![2] }, "{text}");

@@ -62,6 +62,7 @@ fn misleading_case_gets_a_warning() {
 #[test]
 fn correct_case_gets_no_warning() {
     let small = "context.env == 'EUR' && context.amount > 0 && context.amount <= 20";
+
     for cases in [
         &[(small, 0), ("context.amount > 0 && context.amount <= 1000 && 'test' in path", 1)][..],
         // The second is for operations with additional fields.

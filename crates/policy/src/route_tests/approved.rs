@@ -13,6 +13,7 @@ fn approvers_read_the_whole_request() {
     let headers = [JSON, ("x-team", "red"), ("accept-version", "2"), ("x-request-id", "7")];
     let body = r#"{"value": "s", "name": "key"}"#;
     let sent = ("POST /orgs/o%31/secrets?force=1&x", &headers[..], body);
+
     let expected = json!({
         "name": "key",
         "force": "1",
@@ -28,15 +29,18 @@ fn approvers_read_the_whole_request() {
         },
     });
     assert_eq!(context(&policy, sent), expected);
+
     let form = ("POST /orgs/o/secrets", &[FORM][..], "name=a+key");
     assert_eq!(context(&policy, form)["name"], "a key");
     assert_eq!(context(&policy, ("POST /orgs/o/secrets", &[], "")).get("name"), None);
+
     let body = |content_type, body| {
         bound(&policy, ("DELETE /workspaces/w1", &[("content-type", content_type)], body))
     };
     let sql = "DROP TABLE a;\n-- all";
     assert_eq!(body("application/sql", sql)["body"], sql);
     assert_eq!(body("application/octet-stream", "a\0")["body_sha256"], sha256_hex("a\0"));
+
     let form = "--x1\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nKöln\r\n--x1--";
     assert!(body("multipart/form-data; boundary=x1", form)["body"].to_string().contains("Köln"));
     let long = "x".repeat(70_000);
@@ -49,6 +53,7 @@ fn an_approval_covers_all_that_can_change_the_operation() {
     let bound = |headers: &[(&str, &str)], body: &str| {
         bound(&policy, ("DELETE /workspaces/w1", headers, body))
     };
+
     let first = bound(&[JSON], "1");
     for headers in [
         &[][..],
@@ -68,11 +73,13 @@ fn an_approval_covers_all_that_can_change_the_operation() {
     ] {
         assert_eq!(first, bound(headers, "1"), "{headers:?}");
     }
+
     let form = |boundary: &str, delimiter: &str, value: &str| {
         let part = "Content-Disposition: form-data; name=\"a\"";
         let body = format!("--{delimiter}\r\n{part}\r\n\r\n{value}\r\n--{delimiter}--\r\n");
         bound(&[("content-type", &format!("multipart/form-data; boundary={boundary}"))], &body)
     };
+
     let first = form("x1", "x1", "1\n--y1\n");
     assert_eq!(first, form("z1", "z1", "1\n--y1\n"), "clients choose a new one for each attempt");
     assert_ne!(first, form("z1", "z1", "2"));
@@ -90,6 +97,7 @@ redact = ["body:/value", "query:pin"]
     let bound = |line: &str, content_type: &str, body: &str| {
         bound(&policy, (line, &[("content-type", content_type), ("x-shop-token", "hunter2")], body))
     };
+
     let json = |value: &str| bound("POST /hidden/w1?pin=hunter2", JSON.1, value);
     let first = json(r#"{"name":"a","value":"hunter2"}"#);
     assert_eq!(first, json(r#"{"value":"hunter2","name":"a"}"#));
@@ -99,6 +107,7 @@ redact = ["body:/value", "query:pin"]
             .as_str()
             .is_some_and(|body| body.starts_with(r#"{"name":"a","value":"hidden "#))
     );
+
     for (content_type, body) in [
         (JSON.1, r#"{"Value":{"a":"hunter2"}}"#),
         (FORM.1, "a=1&value=hunter2"),
@@ -150,6 +159,7 @@ fn ignored_fields_do_not_need_a_new_approval() {
         Treatment::Gated(gated) => *gated,
         other => panic!("{other:?}"),
     };
+
     let first = gated(
         "POST /refunds/w1?requestId=1&a=2",
         r#"{"amount":5,"why":"late","client":{"token":"x","id":1}}"#,
@@ -158,12 +168,14 @@ fn ignored_fields_do_not_need_a_new_approval() {
         "POST /refunds/w1?requestId=2&a=2",
         r#"{"client":{"id":1,"token":"y"},"why":"it was late","amount":5}"#,
     );
+
     assert_eq!(first.context, again.context);
     assert!(
         !first.context.as_str().contains("late") && !first.context.as_str().contains("requestId")
     );
     let reason = "api: POST /refunds/w1. Not part of the approval: it was late";
     assert_eq!(again.reason.as_str(), reason);
+
     for (line, body) in [
         ("POST /refunds/w1?a=3", r#"{"amount":5,"client":{"id":1}}"#),
         ("POST /refunds/w1?a=2&requestId=1;b=1", r#"{"amount":5,"client":{"id":1}}"#),
@@ -181,6 +193,7 @@ fn a_denial_holds_for_each_variant_of_a_request() {
         Treatment::Gated(gated) => gated.denial_hash,
         other => panic!("{other:?}"),
     };
+
     let delete = hash(("DELETE /workspaces/w1", &[][..], ""));
     for line in ["DELETE /WORKSPACES/w1/", "DELETE /workspaces/%571?y=2"] {
         assert_eq!(hash((line, &[], "")), delete, "{line}");
@@ -189,6 +202,7 @@ fn a_denial_holds_for_each_variant_of_a_request() {
     for body in ["{}", r#"{"unknown":1}"#] {
         assert_eq!(hash(("DELETE /workspaces/w1", &[JSON], body)), delete, "{body}");
     }
+
     let refund = |body| hash(("POST /refunds/w1", &[JSON][..], body));
     let first = refund(r#"{"amount":5,"why":"late","id":1}"#);
     assert_eq!(refund(r#"{ "id":1, "why":"please", "amount":5 }"#), first);
@@ -204,6 +218,7 @@ fn per_request_headers_of_cdns_and_tracers_are_not_covered() {
     let policy = policy(ROUTES);
     let shown =
         |name| bound(&policy, ("DELETE /workspaces/w1", &[(name, "1")], ""))["headers"].take();
+
     for name in "cdn-loop x-amz-cf-id cloudfront-viewer-address fastly-ff x-timer x-varnish \
                  x-request-start connect-time total-route-time x-cloud-trace-context x-azure-ref \
                  x-appgw-trace-id x-datadog-trace-id sentry-trace newrelic elastic-apm-traceparent \
@@ -260,6 +275,7 @@ fn user_header_is_never_hidden() {
 fn grpc_gateway_copy_of_a_header_is_covered_only_if_the_original_is() {
     let policy = with("");
     let line = "DELETE /workspaces/w1";
+
     for (name, is_covered) in [
         ("connect-timeout-ms", false),
         ("grpcgateway-authorization", false),

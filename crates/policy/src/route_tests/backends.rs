@@ -124,6 +124,7 @@ fn digest_covers_the_settings_of_backends() {
 #[test]
 fn invalid_backend_is_reported_with_its_line() {
     let route = "request = \"GET /\"\nallow = true\n";
+
     for (text, expected) in [
         (
             format!("\n[backends.a]\n[[backends.api.routes]]\n{route}"),

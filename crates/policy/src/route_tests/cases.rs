@@ -66,6 +66,7 @@ fn a_case_allows_a_request_of_which_the_route_names_every_value() {
     let form = [FORM];
     let empty = [("content-length", "0")];
     let refund = "POST /refunds/w1";
+
     for (line, headers, body, expected) in [
         (refund, &[JSON][..], r#"{"amount":10}"#, true),
         (refund, &[JSON], r#"{"amount":10,"currency":"EUR","client":{"note":"late"}}"#, true),
@@ -115,6 +116,7 @@ fn plain_decimal_string_is_read_exactly_where_a_number_is_declared() {
         let body = json!({ "amount": text, "currency": text }).to_string();
         context(&policy, ("POST /refunds/w1", &[JSON], &body))
     };
+
     for (text, number) in [
         ("5", json!(5)),
         ("100", json!(100)),
@@ -126,6 +128,7 @@ fn plain_decimal_string_is_read_exactly_where_a_number_is_declared() {
         let context = refund(text);
         assert_eq!((&context["amount"], &context["currency"]), (&number, &json!(text)));
     }
+
     let inexact = ["20.0000000000000001", "9007199254740993"];
     let unusual =
         ["", "-", "+5", "05", "-05", "5.", ".5", "1e1", " 5", "5,00", "0x10", "1.0.0", "５"];
@@ -144,6 +147,7 @@ fn approval_covers_a_number_as_it_was_sent_and_a_denial_covers_its_value() {
         format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#)
     };
     let amounts = ["50", r#""50""#, r#""50.00""#];
+
     for (line, bodies) in
         [("POST /refunds/w1", amounts.map(in_body)), ("POST /mcp", amounts.map(in_call))]
     {
@@ -161,11 +165,13 @@ fn values_that_keep_a_case_from_matching_are_named() {
         let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
         policy.unread_values(&operation, Some(&gated.proxied()), &gated.undeclared).join(", ")
     };
+
     let refund = "POST /refunds/w1";
     let small = r#"{"amount":10}"#;
     let many = format!("amount=1&{}=1&b&c&d&e&f", "é".repeat(99));
     let shortened = format!("body:/{}, body:/b, body:/c, body:/d, body:/e", "é".repeat(27));
     let with_account = [JSON, ("stripe-account", "a")];
+
     for (sent, expected) in [
         ((refund, &[JSON][..], r#"{"amount":10,"client":{"note":"","id":1}}"#), "body:/client/id"),
         ((refund, &[JSON], r#"{"amount":10,"currency":"EUR"}"#), "context.currency"),
@@ -187,6 +193,7 @@ fn body_in_which_the_route_finds_no_value_ends_the_case() {
     assert!(!is_allowed(("POST /restarts/sandbox", &[JSON], "{}")));
     assert!(!is_allowed(("POST /restarts/sandbox", &[FORM], "&")));
     assert!(!is_allowed(("PUT /refunds/w1?amount=5", &[JSON], "{}")));
+
     let policy = policy(REFUNDS);
     let [empty, none] = ["{}", ""].map(|body| {
         gated(
@@ -198,6 +205,7 @@ fn body_in_which_the_route_finds_no_value_ends_the_case() {
             ),
         )
     });
+
     assert_eq!(
         (empty.undeclared, empty.denial_hash),
         (vec!["the body".to_owned()], none.denial_hash)

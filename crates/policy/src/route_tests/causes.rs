@@ -8,6 +8,7 @@ fn refusal_has_the_cause_of_the_failed_check() {
     let delete = "DELETE /workspaces/w1";
     let nameless_call = r#"{"method":"tools/call"}"#;
     let grpc = [("content-type", "application/grpc"), ("content-length", "23")];
+
     for (line, headers, body, expected) in [
         ("PUT /other", &[][..], "", Cause::UnlistedRoute),
         ("PUT //files/a", &[], "", Cause::AmbiguousPath),

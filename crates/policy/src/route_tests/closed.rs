@@ -20,6 +20,7 @@ fn forge() -> String {
 fn closed_paths_are_listed_with_routes_that_open_them() {
     let closed = policy(&forge());
     let closed = closed.routes().closed_paths();
+
     let openers: Vec<String> = closed.iter().map(|one| one.opener.to_string()).collect();
     let expected = [
         "GET /api/users/{workspace_id}/tokens",
@@ -30,6 +31,7 @@ fn closed_paths_are_listed_with_routes_that_open_them() {
         "DELETE /api/keys/{workspace_id}:destroy",
     ];
     assert_eq!(openers, expected);
+
     let opened = policy(&(forge() + &expected.map(allowing).concat()));
     assert_eq!(opened.routes().closed_paths(), []);
     for opener in expected {
@@ -55,6 +57,7 @@ fn refusal_recommends_only_a_valid_route_that_allows_the_request() {
         else {
             panic!("{line} is not refused");
         };
+
         assert_eq!(cause.kind(), RefusalKind::Unlisted, "{line}");
         let recommended = why.split('"').nth(1);
         assert_eq!(recommended, expected, "{why}");

@@ -405,11 +405,13 @@ fn escaped_paths() -> impl Strategy<Value = String> {
 fn no_reading_of_an_escaped_path_runs_another_operation() {
     let policy = file::tests::parse_routes(ESCAPES_POLICY).unwrap();
     let outcomes = ["allowed", "allowed with escapes", "held", "held with two readings", "refused"];
+
     fuzz::run("escaped paths", &outcomes, escaped_paths(), |target| {
         let request = HttpRequest { method: "POST", target: &target, ..HttpRequest::default() };
         let decoding = backends().filter(|one| one.decodes_early + one.decodes_late > 0);
         let mut readings: Vec<_> = decoding.filter_map(|one| one.segments(&target)).collect();
         readings.dedup();
+
         let (approved, outcome) = match policy.routes().gating(&request, &Settings::default()).0 {
             Treatment::Ungated if target.contains("%2") => (None, "allowed with escapes"),
             Treatment::Ungated => (None, "allowed"),
@@ -422,6 +424,7 @@ fn no_reading_of_an_escaped_path_runs_another_operation() {
                 return check_recommendation(ESCAPES_POLICY, &request, &why).map(|()| "refused");
             }
         };
+
         let approved =
             approved.as_ref().map(|one| (one.action.as_str(), one.workspace_id.as_str()));
         for found in readings.iter().filter_map(|reading| gated_operation(reading)) {

@@ -174,12 +174,14 @@ fn no_path_variant_or_transport_gets_around_the_rules() {
         ("POST /docs/api/graphql", &[JSON], body, "allowed"),
         ("POST /other", &[JSON], body, "allowed"),
     ];
+
     for (line, headers, body, expected) in cases {
         let routed = send(POLICY, line, headers, body);
         assert!(!routed.decision.may_upgrade());
         let found = outcome(routed);
         assert!(found.contains(expected), "{line} {body}: {found}");
     }
+
     let body = br#"{"query":"{a}"}"#;
     for sent in [BodySent::HeadersOnly, BodySent::Part] {
         let method = "POST";
@@ -233,6 +235,7 @@ fn secret_is_covered_but_shown_nowhere() {
         assert!(shown.contains("KEY") && !shown.contains("hunter"), "{shown}");
         assert_ne!(one, other, "{text}");
     }
+
     let target = "/api/graphql?query={export(password:\"hunter1\")}";
     let routed = send(POLICY, &format!("GET {target}"), &[("x-original-uri", target)], "");
     let Treatment::Gated(gated) = routed.decision.to_treatment() else { panic!("{routed:?}") };
@@ -256,6 +259,7 @@ fn ignored_value_may_change_unless_it_feeds_something_else() {
         });
         assert_eq!(one == other, is_ignored, "{text}");
     }
+
     let text = "mutation ($a: A) { set(input: { value: $a }) { drop(input: { value: $a }) } }";
     assert!(document(&held(text, json!({ "a": "prod" }))).contains("prod"));
 }
@@ -263,6 +267,7 @@ fn ignored_value_may_change_unless_it_feeds_something_else() {
 #[test]
 fn denial_covers_every_layout_but_an_approval_only_one() {
     let first = held("mutation { drop(id: 7, tags: [\"a\"]) }", json!({}));
+
     for (text, variables) in [
         ("mutation Named {\n other: drop(tags: [\"a\"], id: 7) { id } }", json!({})),
         ("mutation { drop(id: 7, tags: [\"a\"]) { logs(last: 1) } }", json!({ "unused": 1 })),
@@ -276,11 +281,13 @@ fn denial_covers_every_layout_but_an_approval_only_one() {
         assert_eq!(other.denial_hash, first.denial_hash, "{text}");
         assert_ne!(other.context, first.context, "{text}");
     }
+
     for text in
         ["mutation { drop(id: 8, tags: [\"a\"]) }", "mutation { add(id: 7, tags: [\"a\"]) }"]
     {
         assert_ne!(held(text, json!({})).denial_hash, first.denial_hash, "{text}");
     }
+
     let [bare, selected] = ["mutation { reset }", "mutation { reset { logs(last: 1) } }"]
         .map(|text| held(text, json!({})).denial_hash);
     assert_eq!(bare, selected);
@@ -299,6 +306,7 @@ fn case_applies_only_if_it_accounts_for_every_input() {
             Requirement::Unlisted => panic!("{rest}"),
         }
     };
+
     for rest in [")", ", nonce: 1) @include(if: true) { id project { name } }"] {
         assert_eq!((approvals("tmp", rest), approvals("small", rest)), (0, 1), "{rest}");
     }
@@ -311,6 +319,7 @@ fn case_applies_only_if_it_accounts_for_every_input() {
 fn observe_mode_waives_nothing_that_may_reach_an_enforced_rule() {
     let observed = POLICY.replace("[backends.cloud]", "[backends.cloud]\nmode = 'observe'");
     let enforced = observed.replace("action = \"delete\"", "action = \"delete\"\nenforce = true");
+
     for (document, is_waived) in [
         ("mutation { other }", true),
         ("mutation { other projectDelete }", true),
@@ -321,8 +330,10 @@ fn observe_mode_waives_nothing_that_may_reach_an_enforced_rule() {
         assert!(post(&observed, document).decision.is_waived(), "{document}");
         assert_eq!(post(&enforced, document).decision.is_waived(), is_waived, "{document}");
     }
+
     assert!(!send(&enforced, "POST /api/graphql/x", &[JSON], "{}").decision.is_waived());
     assert!(!send(&enforced, "GET /other", &[("upgrade", "websocket")], "").decision.may_upgrade());
+
     let group = post(&observed, "mutation { serviceCreate }").group;
     assert_eq!(group.outcome, TrafficOutcome::WouldHold);
     assert_eq!([group.route, group.target], ["mutation *", "mutation serviceCreate"]);

@@ -219,6 +219,7 @@ fn without_descriptors_the_approval_covers_the_hash_of_one_message() {
 fn headers_alone_allow_refuse_or_need_the_body() {
     let enforced = POLICY.replace("action = \"other\"", "action = \"other\"\nenforce = true");
     let watch = "/shop.v1.Orders/Watch";
+
     for (policy, target, expected) in [
         (policy(POLICY), watch, Some(TrafficOutcome::Allowed)),
         (policy(POLICY), IMPORT, Some(TrafficOutcome::Refused)),
@@ -235,6 +236,7 @@ fn headers_alone_allow_refuse_or_need_the_body() {
             matches!(expected, Some(TrafficOutcome::WouldHold | TrafficOutcome::WouldRefuse));
         assert_eq!(routed.is_some_and(|one| one.decision.is_waived()), is_observed, "{target}");
     }
+
     // A backend may read any other body as JSON or a form.
     for kind in ["application/grpc+json", "application/json"] {
         assert_eq!(by_headers(&policy(POLICY), watch, &[("content-type", kind)]), None);
@@ -271,9 +273,11 @@ fn policy_is_refused_if_it_does_not_match_its_descriptors() {
         let read = |_: &str| bytes.map(<[u8]>::to_vec).ok_or(io::Error::other("no such file"));
         format!("{:?}", file::parse_with(text, &read).unwrap_err())
     };
+
     assert!(errors(POLICY, None).contains("cannot be read: no such file"));
     assert!(errors(POLICY, Some(b"syntax = 'proto3';")).contains("not a binary descriptor set"));
     assert!(errors(POLICY, Some(b"")).contains("describes no method"));
+
     for (right, wrong, expected) in [
         ("Orders/Delete", "Orders/Delet", "lack the method /shop.v1.Orders/Delet"),
         ("body:/request_id", "body:/requestId", "lack body:/requestId in the request of /shop"),

@@ -147,6 +147,7 @@ fn gated(policy: &Policy, sent: Sent<'_>) -> GatedRequest {
 #[test]
 fn only_listed_requests_pass() {
     let policy = policy(ROUTES);
+
     for (line, expected) in [
         ("DELETE /workspaces/w1", "delete_workspace in w1"),
         ("delete /WorkSpaces/%771/", "delete_workspace in w1"),
@@ -165,6 +166,7 @@ fn only_listed_requests_pass() {
     ] {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
+
     let text = ROUTES.replace("GET /{rest...}", "GET /a/{rest...}");
     assert_eq!(brief(&self::policy(&text), ("GET /b", &[], "")), "403");
 }
@@ -180,6 +182,7 @@ fn allow_route_matches_a_gated_path_only_with_the_same_fixed_segments() {
         &allowing("DELETE /{rest...}"),
     ]
     .concat());
+
     for (line, expected) in [
         ("PUT /workspaces/w1", "allow"),
         ("PUT /workspaces/w1/files", "allow"),
@@ -208,6 +211,7 @@ fn allow_route_matches_a_gated_path_only_with_the_same_fixed_segments() {
     ] {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
+
     let refused = |line| match full(&policy, (line, &[], "")).0 {
         Treatment::Refused(Refusal { cause: Cause::UnlistedRoute, message: why }) => why,
         other => panic!("{other:?}"),
@@ -232,6 +236,7 @@ fn method_and_path_overrides_are_refused() {
     );
     let multipart = ("content-type", "multipart/form-data; boundary=x");
     let named = "--x\r\nContent-Disposition: form-data; name=\"_method\"\r\n\r\nDELETE\r\n--x--";
+
     for sent in [
         ("POST /workspaces/w1?a=1&_method=DELETE", &[][..], ""),
         ("GET /workspaces/w1?_method=DELETE", &[], ""),
@@ -262,6 +267,7 @@ fn method_and_path_overrides_are_refused() {
     ] {
         assert_eq!(brief(&policy, sent), "400", "{sent:?}");
     }
+
     for sent in [
         ("POST /workspaces/w1", &[FORM][..], "payment_method=DELETE&_method=POST"),
         ("POST /workspaces/w1", &[JSON], r#"{"method":"DELETE","a":{"_method":"DELETE"}}"#),
@@ -284,6 +290,7 @@ fn form_on_a_gated_path_must_be_complete_and_parseable() {
     let gzip = ("content-encoding", "gzip");
     let multipart = ("content-type", "multipart/mixed; boundary=x");
     let partial = ("x-envoy-auth-partial-body", "true");
+
     for (method, headers, body, expected) in [
         ("POST", &[FORM, gzip][..], "x", "400"),
         ("PUT", &[FORM, gzip], "x", "400"),
@@ -305,6 +312,7 @@ fn form_on_a_gated_path_must_be_complete_and_parseable() {
         let line = format!("{method} /workspaces/w1");
         assert_eq!(brief(&policy, (&line, headers, body)), expected, "{method} {headers:?}");
     }
+
     for headers in [&[FORM, gzip][..], &[multipart, partial]] {
         assert_eq!(
             brief(&policy, ("POST /open/x", headers, "x")),
@@ -324,6 +332,7 @@ fn body_without_a_type_is_a_form_only_in_a_post() {
     );
     let partial = ("x-envoy-auth-partial-body", "true");
     let blank = ("content-type", " ");
+
     for (headers, body, as_form) in [
         (&[][..], "_method=DELETE", "400"),
         (&[blank], "_method=DELETE", "400"),
@@ -397,6 +406,7 @@ fn a_request_has_the_reason_that_its_action_requires() {
 #[test]
 fn a_field_with_two_values_is_refused() {
     let policy = policy(ROUTES);
+
     for (line, headers, body) in [
         ("POST /orgs/o/secrets?force=1&force=0", &[][..], ""),
         ("POST /orgs/o/secrets?force=1&FORCE=0", &[], ""),
@@ -423,6 +433,7 @@ fn a_field_with_two_values_is_refused() {
     ] {
         assert_eq!(brief(&policy, (line, headers, body)), "400", "{line} {body}");
     }
+
     for body in [r#"{"org":"7"}"#, r#"{"org":7}"#] {
         let repeated = ("POST /orgs/7/secrets", &[JSON][..], body);
         assert_eq!(brief(&policy, repeated), "secret_write in 7", "both say the same");
@@ -433,6 +444,7 @@ fn a_field_with_two_values_is_refused() {
 fn large_upload_beside_a_held_wildcard_is_told_the_limit_and_its_cause() {
     let wildcard = gating("DELETE /{rest...}", "delete_workspace") + "workspace_id = 'all'\n";
     let policy = with(&(allowing("POST /uploads") + &wildcard));
+
     let upload = |content_type: &str| {
         let headers = [("content-type", content_type), ("content-length", "300000")];
         let request = HttpRequest {
@@ -445,6 +457,7 @@ fn large_upload_beside_a_held_wildcard_is_told_the_limit_and_its_cause() {
         let settings = Settings { max_body_bytes: 3, ..Settings::default() };
         format!("{:?}", policy.routes().gating(&request, &settings).0)
     };
+
     let refused = upload(FORM.1);
     assert!(refused.contains("at most 3 bytes") && refused.contains("wildcard"), "{refused}");
     assert_eq!(upload("application/octet-stream"), "Ungated");

@@ -35,6 +35,7 @@ fn secret_is_hidden_in_each_usual_form_of_a_part() {
 fn ambiguous_form_is_refused_only_on_a_gated_path() {
     let named = format!("{DISPOSITION}; name=a");
     let policy = policy(ROUTES);
+
     for (content_type, body) in [
         ("multipart/form-data", form(&named)),
         ("multipart/form-data; boundary=b; boundary=b", form(&named)),

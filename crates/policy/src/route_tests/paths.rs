@@ -21,6 +21,7 @@ fn an_encoded_slash_is_read_both_ways() {
         ]
         .concat(),
     );
+
     for (line, expected) in [
         ("DELETE /queues/%2F/orders", "delete_workspace in w1"),
         ("DELETE /queues/a%2Fb/orders", "delete_workspace in w1"),
@@ -54,6 +55,7 @@ fn object_store() -> Policy {
 #[test]
 fn percent_and_hash_pass_unless_a_reading_changes_the_route_or_the_workspace() {
     let policy = object_store();
+
     for (line, expected) in [
         ("PUT /b/50%25%20off.png", "allow"),
         ("PUT /b/issue%237.txt", "allow"),
@@ -91,6 +93,7 @@ fn plain_field_takes_no_percent_or_hash_and_no_wildcard_takes_its_place() {
         ]
         .concat(),
     );
+
     for (line, expected) in [
         ("DELETE /labels/C%23", "allow"),
         ("DELETE /tags/C%23", "403"),
@@ -105,6 +108,7 @@ fn plain_field_takes_no_percent_or_hash_and_no_wildcard_takes_its_place() {
     ] {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
+
     let refused = format!("{:?}", full(&policy, ("DELETE /tags/C%23", &[], "")).0);
     assert!(refused.contains("write the field of DELETE /tags/{name} as {+name}"), "{refused}");
 }
@@ -142,6 +146,7 @@ fn no_allowed_field_matches_a_gated_suffix() {
         ]
         .concat(),
     );
+
     for (line, expected) in [
         ("POST /v1/keys/k:destroy", "delete_workspace in k"),
         ("POST /v1/keys/k%3aDESTROY/", "delete_workspace in k"),
@@ -202,7 +207,9 @@ context = { name = "{name}", version = "{version}" }
 #[test]
 fn no_case_applies_to_a_path_that_a_backend_may_read_differently() {
     let policy = policy(BRANCHES);
+
     assert_eq!(brief(&policy, ("POST /branches/tmp:destroy.txt", &[], "")), "403");
+
     for (name, quorum) in [("tmp", 0), ("topic", 1), ("main", 2), ("topic%237", 2), ("tmp%237", 2)]
     {
         let request = gated(&policy, (&format!("POST /branches/{name}"), &[], ""));

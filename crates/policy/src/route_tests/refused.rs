@@ -65,6 +65,7 @@ fn observed(text: &str) -> Policy {
 fn refused_route_closes_its_path_variants_and_other_writes() {
     let policy = policy(POLICY);
     let indirect = "never (some backends treat it as DELETE /api/repos/{repo})";
+
     for (line, expected) in [
         ("DELETE /api/repos/demo", "never"),
         ("DELETE /API/Repos/demo", "never"),
@@ -100,6 +101,7 @@ when = "workspace == 'prod'"
 reason = "never"
 "#;
     let policy = file::tests::parse_routes(text).unwrap();
+
     for (line, expected) in [
         ("POST /shops/prod/refund", "refund in prod"),
         ("POST /shops/prod/refund.json", "403"),
@@ -146,6 +148,7 @@ fn refusal_also_applies_on_the_path_of_an_mcp_server() {
 fn observe_mode_waives_a_refusal_unless_it_is_enforced() {
     let call = tool_call("drop_table");
     let http = |method, target| HttpRequest { method, target, ..HttpRequest::default() };
+
     for (text, request, route) in [
         (POLICY, http("DELETE", "/api/repos/demo"), "DELETE /api/repos/{repo}"),
         (POLICY, http("PUT", "/api/repos/demo"), ""),
@@ -160,6 +163,7 @@ fn observe_mode_waives_a_refusal_unless_it_is_enforced() {
             let backend = policy.backends().get(Some("git")).unwrap();
             let routed = backend.decide(&request, &settings());
             let group = routed.group;
+
             assert_eq!(
                 routed.decision.is_waived(),
                 outcome == TrafficOutcome::WouldRefuse,

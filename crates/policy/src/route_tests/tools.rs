@@ -19,6 +19,7 @@ fn call(tool: &str, id: u32) -> String {
 #[test]
 fn the_call_of_a_gated_tool_is_held_on_every_path() {
     let policy = policy(ROUTES);
+
     for path in ["/mcp", "/mcp/", "/open/x"] {
         let line = format!("POST {path}");
         let delete = call("delete_database", 1);
@@ -26,17 +27,20 @@ fn the_call_of_a_gated_tool_is_held_on_every_path() {
         assert_eq!(brief(&policy, sent), "delete_workspace in p1", "{path}");
         assert_eq!(full(&policy, sent).1.map(|client| client.id), Some(json!(1)));
     }
+
     for (tool, expected) in [("list", "allow"), ("list_all", "allow"), ("x", "403")] {
         for path in ["/mcp", "/open/x"] {
             let line = format!("POST {path}");
             assert_eq!(brief(&policy, (&line, &[JSON], &call(tool, 1))), expected, "{tool}");
         }
     }
+
     // A harmless call in the body does not open a gated route.
     let hidden = call("list", 1);
     let sent = ("DELETE /workspaces/w1", &[JSON][..], hidden.as_str());
     assert_eq!(brief(&policy, sent), "delete_workspace in w1");
     assert_eq!(context(&policy, sent)["request"]["body"], hidden);
+
     let both = call("delete_database", 1);
     assert_eq!(brief(&policy, ("DELETE /workspaces/w1", &[JSON], &both)), "400");
 }
@@ -89,6 +93,7 @@ fn arguments_are_shown_once_and_as_they_were_written() {
 fn mcp_path_accepts_only_single_messages() {
     let policy = policy(ROUTES);
     let ping = r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#;
+
     for (line, body, expected) in [
         ("POST /mcp", ping, "allow"),
         ("GET /mcp", "", "allow"),
@@ -106,6 +111,7 @@ fn mcp_path_accepts_only_single_messages() {
     ] {
         assert_eq!(brief(&policy, (line, &[], body)), expected, "{line} {body}");
     }
+
     let mixed = ("content-type", "application/json; a=multipart");
     assert_eq!(brief(&policy, ("POST /mcp", &[mixed], ping)), "400");
 }
@@ -147,6 +153,7 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
     let sent =
         ("POST /mcp", &[JSON][..], r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept"}}"#);
     assert_eq!(brief(&policy(ROUTES), sent), "400");
+
     assert_eq!(
         brief(
             &policy(
@@ -156,6 +163,7 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
         ),
         "allow"
     );
+
     for (body, expected) in [
         (sent.2, "400"),
         (&format!("[{}]", sent.2), "400"),

@@ -7,6 +7,7 @@ fn proxy_must_send_or_drop_a_relevant_body() {
     let policy =
         with(&[allowing("POST /workspaces/{id}"), allowing("PUT /workspaces/{id}")].concat());
     let settings = Settings::default();
+
     // Whether the request is accepted if the backend gets the body, and if it gets none.
     for (line, headers, expected) in [
         ("DELETE /workspaces/w1", &[][..], [false, true]),
@@ -31,6 +32,7 @@ fn proxy_must_send_or_drop_a_relevant_body() {
                 }
             }
         });
+
         assert_eq!(accepted, expected, "{line} {headers:?}");
     }
 }

@@ -336,12 +336,14 @@ mod tests {
         let delete = |workspace| titles("Delete workspace {workspace}", workspace, &json!({}));
         assert_eq!(delete("w1"), ["Delete workspace w1"; 2]);
         assert_eq!(delete("w1? It is empty")[0], "Delete workspace \"w1? It is empty\"");
+
         let refund = |context| titles("Refund {amount} for {why} in {workspace}", "w1", &context);
         assert_eq!(
             refund(json!({"amount": 20.5, "why": "a, b"})),
             ["Refund 20.5 for \"a, b\" in w1", "Refund … for … in w1"]
         );
         assert_eq!(refund(json!({"amount": "", "why": "x"}))[0], "Refund \"\" for x in w1");
+
         for refused in [
             "",
             " ",
@@ -387,6 +389,7 @@ mod tests {
     #[test]
     fn request_shows_its_path_whatever_the_query() {
         let title = Title::try_from("{request} on {workspace}".to_owned()).unwrap();
+
         let render = |path: &str, query: &str| {
             let request = json!({"method": "DELETE", "path": path, "query": query, "body": "x"});
             let context = Context::from_canonical(&json!({"request": request}).to_string());
@@ -395,6 +398,7 @@ mod tests {
             [Detail::All, Detail::Message, Detail::Workspace]
                 .map(|detail| title.render(&operation, "", None, Style::PLAIN, detail))
         };
+
         assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);
         assert_eq!(
             render("/a", &format!("token=hidden {}&force=yes&abareandlongsecret", "0f".repeat(16))),
@@ -407,12 +411,14 @@ mod tests {
         for imitation in ["id=7%26dry_run%3D1", "dry_run%3D1%26id=7", "a=%23&b=%2526"] {
             assert_eq!(render("/a", imitation)[0], format!("DELETE /a?{imitation} on w1"));
         }
+
         let path = "/deep".repeat(30);
         let [padded, ..] = render(&path, &"x=1&".repeat(500));
         assert!(
             padded.starts_with(&format!("DELETE {path}?x=1")) && padded.len() < 240,
             "{padded}"
         );
+
         assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.↵\" on w1");
         assert_eq!(title.fields().count(), 0, "a list must still show the body");
     }
@@ -422,6 +428,7 @@ mod tests {
         let title = Title::try_from("{request} on {workspace}".to_owned()).unwrap();
         let body = r#"{"a_id":1,"b_id":2,"c_id":3,"to":"x"}"#;
         let grpc = "application/grpc";
+
         for (request, expected) in [
             (
                 json!({"tool": "write", "arguments": r#"{"id":1}"#}),
@@ -441,6 +448,7 @@ mod tests {
             let context = json!({"file": "x", "request": request}).to_string();
             let context = Context::from_canonical(&context);
             let operation = Operation { context, ..Operation::example() };
+
             for (detail, expected) in [Detail::All, Detail::Message].into_iter().zip(expected) {
                 let shown = title.render(&operation, "", None, Style::PLAIN, detail);
                 assert_eq!(shown.split(" on ").next(), Some(expected));

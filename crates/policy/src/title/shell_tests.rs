@@ -30,6 +30,7 @@ fn operation(context: &Value) -> Operation {
 fn title_shows_a_short_line_and_the_worst_command_of_a_long_one() {
     let long = "a".repeat(120);
     let placeholder = format!("masked-secret-{}", "0".repeat(32));
+
     for (command, expected) in [
         ("cd infra/prod && terraform destroy", "\"cd infra/prod && terraform destroy\""),
         ("sudo dropdb shop", "sudo dropdb shop, in /srv"),

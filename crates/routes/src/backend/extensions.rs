@@ -88,6 +88,7 @@ mod tests {
     #[test]
     fn every_key_is_read() {
         let id = Uuid::from_u128(7);
+
         let parsed = parse(&[
             ("backend", "files"),
             ("user", "sam"),
@@ -96,6 +97,7 @@ mod tests {
             ("approval_id", &id.to_string()),
             ("consume", "false"),
         ]);
+
         let expected = Extensions {
             backend: Some("files".to_owned()),
             user: OnBehalfOf::parse("sam").ok(),
@@ -104,6 +106,7 @@ mod tests {
             consumes: Consumes::PollOnly(id),
         };
         assert_eq!(parsed, Ok(expected));
+
         assert_eq!(parse(&[]).unwrap().consumes, Consumes::Any);
     }
 

@@ -338,6 +338,7 @@ mod tests {
         let hidden = |value: &str| {
             format!("hidden {}", hex::encode(&hmac::sign(&key, value.as_bytes()).as_ref()[..16]))
         };
+
         let (body, form) = covered(&[], &["b/ID", "a/0/x", "c"], &key);
         let expected = format!(
             r#"{{"a":"{}","b":{{"id":"{}","x":1.0}},"c":"{}"}}"#,
@@ -349,6 +350,7 @@ mod tests {
         let expected = ["c=1", "%62=x%2F", "a=%2f", "C=1", "c=2"].map(hidden);
         let [one, two, three, four, five] = expected;
         assert_eq!(form, format!("c={one}&b={two}&a={three}&c={four}&c={five}"));
+
         let without_key = Covered {
             ignored: Vec::new(),
             hidden: Vec::new(),
@@ -364,6 +366,7 @@ mod tests {
         let ignored = vec![vec!["x-mesh".to_owned()]];
         let covered =
             Covered { ignored, hidden: Vec::new(), secrets: Secrets::default(), key: Some(&key) };
+
         let renewed = [
             (":path", "/"),
             ("x-request-id", "1"),
@@ -373,10 +376,12 @@ mod tests {
             ("x-mesh", "1"),
         ];
         assert_eq!(covered.headers(&renewed, None), Ok(Map::new()));
+
         let others = [("stripe-account", "a"), ("x-shop-token", "t"), ("x_request_id", "1")];
         let shown = Value::Object(covered.headers(&others, None).unwrap());
         assert_eq!((&shown["stripe-account"], &shown["x_request_id"]), (&"a".into(), &"1".into()));
         assert!(shown["x-shop-token"].as_str().is_some_and(|text| text.starts_with("hidden ")));
+
         assert!(covered.headers(&[("x-name", "\u{fffd}")], None).is_err());
     }
 }

@@ -332,6 +332,7 @@ mod fuzz_tests {
                     3 => body = format!("route={other}"),
                     _ => {}
                 }
+
                 let length = body.len().to_string();
                 headers.push(("content-length", &length));
                 headers.push(("content-type", "application/x-www-form-urlencoded"));
@@ -340,9 +341,11 @@ mod fuzz_tests {
                 let request =
                     HttpRequest { method, target: &target, headers, body, ..Default::default() };
                 let settings = Settings { max_body_bytes: 1_000, ..Settings::default() };
+
                 let [expected, found] = [&scanned, &indexed].map(|one| one.gating(&request, &settings));
                 prop_assert_eq!(found, expected, "{} {} {} {}", method, target, other, place);
             }
+
             for name in ["Drop", "drop_all", "drop_one", "list_all", "list", "other"] {
                 prop_assert_eq!(indexed.find_tool(name), scanned.find_tool(name));
             }

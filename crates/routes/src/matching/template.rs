@@ -413,6 +413,7 @@ mod tests {
             let fields = template.matches(&path).then(|| template.fields(&path))?;
             Some(fields.iter().map(|(name, value)| format!("{name}={value} ")).collect::<String>())
         };
+
         assert_eq!(fit("GET /a/{b}/c", "/A/x/c"), Some("b=x ".to_owned()));
         assert_eq!(fit("GET /a/{b...}", "/a/x/y%2Fz/"), Some("b=x/y/z ".to_owned()));
         assert_eq!(fit("GET /a/{b...}", "/a"), Some("b= ".to_owned()));
@@ -421,6 +422,7 @@ mod tests {
         assert_eq!(fit("GET /{a...}", "//a;b"), Some(String::new()));
         assert_eq!(fit("GET /{user-id}:get", "/a:b%3AGET"), Some("user-id=a:b ".to_owned()));
         assert_eq!(fit("GET /{a...}:get", "/x/y:get"), Some("a=x/y ".to_owned()));
+
         for (text, path) in [
             ("GET /{a}:get", "/:get"),
             ("GET /{a}:get", "/x:gets"),
@@ -438,6 +440,7 @@ mod tests {
         ] {
             assert_eq!(fit(text, path), None, "{text} {path}");
         }
+
         assert!(template("GET /a").is_for("HEAD") && !template("GET /a").is_for("PUT"));
     }
 
@@ -445,6 +448,7 @@ mod tests {
     fn a_backend_may_find_a_template_behind_other_segments_or_without_the_first() {
         let secrets = template("POST /v1/Orgs/{org}/secrets/{name}");
         let matches = |path| secrets.matches_leniently(&Path::read(path));
+
         for path in [
             "/v1/orgs/o/secrets/a",
             "/v1/v1/orgs/o/secrets/a",
@@ -459,6 +463,7 @@ mod tests {
         {
             assert!(!matches(path), "{path}");
         }
+
         assert!(
             secrets.may_match_field_text("orgs/o/secrets/a")
                 && !secrets.may_match_field_text("/x/orgs/o/secrets/a")

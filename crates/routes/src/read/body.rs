@@ -280,6 +280,7 @@ mod tests {
             let found = content_type_kind(&content_type.to_ascii_lowercase());
             assert_eq!(found, (expected, is_usual), "{content_type}");
         }
+
         let empty = [("content-type", "application/json"), ("content-length", "0")];
         assert_eq!(read(&empty, "").kind, BodyKind::Empty);
         assert_eq!(read(&[("content-type", "APPLICATION/JSON")], "{}").kind, BodyKind::Json);
@@ -320,6 +321,7 @@ mod tests {
         let grpc = ("content-type", "application/grpc");
         let partial = "x-envoy-auth-partial-body";
         let long = format!("[{}]", " ".repeat(MAX_BODY_BYTES - 2));
+
         for (headers, body, expected) in [
             (&[][..], "", true),
             (&[("content-length", "2")], "ab", true),

@@ -154,6 +154,7 @@ mod tests {
         ] {
             assert!(is_same_field(field, "a_b"), "{field}");
         }
+
         assert!(
             !is_same_field("a_c", "a_b")
                 && !is_same_field("x_a_b", "a_b")

@@ -228,6 +228,7 @@ mod tests {
     #[test]
     fn path_is_decoded_unless_it_is_ambiguous() {
         let read = |path| Path::read(path).segments.map(|segments| segments.join("|"));
+
         for (path, expected) in [
             ("/", ""),
             ("/a/b%20c", "a|b c"),
@@ -239,6 +240,7 @@ mod tests {
         ] {
             assert_eq!(read(path).as_deref(), Some(expected), "{path}");
         }
+
         for path in [
             "",
             "a",

@@ -304,13 +304,16 @@ mod tests {
             let others: Vec<String> = call.others.into_keys().collect();
             (call.client.shows_pages, call.client.shown.is_some(), others.join(" "))
         };
+
         let responses = |name: &str, response: &str| {
             find(&format!(r#""inputResponses":{{"{name}":{response}}}"#))
         };
         let ours = format!("approval-{id}");
+
         for response in [r#"{"action":"accept"}"#, r#"{"action":"decline","content":{}}"#] {
             assert_eq!(responses(&ours, response), (false, true, String::new()), "{response}");
         }
+
         let bound = (false, false, "inputResponses".to_owned());
         for (name, response) in [
             (&*ours, r#"{"action":"accept","content":{"all":true}}"#),
@@ -322,12 +325,14 @@ mod tests {
         ] {
             assert_eq!(responses(name, response), bound, "{name} {response}");
         }
+
         let meta =
             r#""_meta":{"io.modelcontextprotocol/clientCapabilities":{"elicitation":{"url":{}}}}"#;
         assert_eq!(find(meta), (true, false, String::new()));
         let in_a_dialogue = find(&format!(r#"{meta},"requestState":"s""#));
         assert_eq!(in_a_dialogue, (false, false, "requestState".to_owned()));
         assert_eq!(find(&meta.replace("url", "form")), (false, false, String::new()));
+
         let version = r#""_meta":{"progressToken":1,"fastmcp":{"version":"1"}}"#;
         assert_eq!(find(version), (false, false, "_meta".to_owned()));
     }
@@ -342,6 +347,7 @@ mod tests {
             let call = call_in(Some(body), true).unwrap().unwrap();
             (call.others, call.undeclared)
         };
+
         // `#` is replaced with the attempt's number.
         let claude = r##"{"claudecode/toolUseId":"toolu_#","progressToken":#}"##;
         let vscode = r##"{"vscode.conversationId":"chat","vscode.requestId":"request_#"}"##;
@@ -349,11 +355,13 @@ mod tests {
             "sessionId":"session","windowId":"thread:#","x-codex-turn-metadata":{"turn_id":"t#",
             "turn_started_at_unix_ms":#,"model":"m#","sandbox_mode":"read-only",
             "workspaces":{"/srv/shop":{"has_changes":#}}}}"##;
+
         for meta in [claude, vscode, codex] {
             let first = read(&meta.replace('#', "1"));
             assert_eq!(first, read(&meta.replace('#', "2")));
             assert!(first.1.is_empty(), "{first:?}");
         }
+
         let codex = codex.replace('#', "1");
         for value in [r#""thread""#, r#""session""#, r#""read-only""#, r#""/srv/shop""#] {
             assert_ne!(read(&codex).0, read(&codex.replace(value, r#""other""#)).0, "{value}");
@@ -367,6 +375,7 @@ mod tests {
             let text = format!(r#"{{"jsonrpc":"2.0","id":7,{members}}}"#);
             call_in(json::written(text.as_bytes()).ok(), true).is_ok()
         };
+
         for members in [
             r#""result":{}"#,
             r#""result":{"action":"decline"}"#,
@@ -377,6 +386,7 @@ mod tests {
         ] {
             assert!(answer(members), "{members}");
         }
+
         for members in [
             r#""result":{"action":"accept"}"#,
             r#""result":{"action":"decline","content":{"all":true}}"#,

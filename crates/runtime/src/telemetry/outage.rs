@@ -158,11 +158,14 @@ mod tests {
             });
             ages.map(|age| age.as_secs()).collect::<Vec<u64>>()
         };
+
         assert_eq!(lines(0..150, false), [0, 60, 120]);
         assert_eq!(lines(150..160, true), [150], "a refusal is told at once");
+
         outage.record_success();
         assert_eq!(lines(160..170, false), [0], "another outage");
         assert_eq!(failing("test").get(), 1);
+
         drop(outage);
         assert_eq!(failing("test").get(), 0);
     }

@@ -303,6 +303,7 @@ mod tests {
             let case: Value = serde_json::from_str(line).unwrap();
             let line = case["command"].as_str().unwrap();
             let mut found = commands(&Text::line(line));
+
             for expected in case["expected"].as_array().unwrap() {
                 let expected = expected["argv"].as_array().unwrap();
                 // The corpus also has no value for a word with a glob, a tilde, braces or `$'`.
@@ -318,6 +319,7 @@ mod tests {
                 });
                 found.remove(position.unwrap_or_else(|| panic!("{expected:?} in {line}")));
             }
+
             assert!(found.is_empty(), "{found:?} in {line}");
         }
     }

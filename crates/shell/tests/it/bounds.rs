@@ -80,6 +80,7 @@ fn code_in_a_here_document_does_not_count_as_nesting() {
 #[ignore = "slow"]
 fn allocations_are_proportional_to_the_line() {
     let long = "a/".repeat(4_000);
+
     for (start, repeated) in [
         (format!("cd {long} && rm -r"), " dist"),
         (format!("cd {long}; cd b; cd c"), "; ls"),

@@ -86,6 +86,7 @@ fn is_held_in(directory: &str, git_root: Option<&str>, line: &str) -> bool {
 #[test]
 fn paths_are_judged_from_the_git_root() {
     let shop = PROJECT.git_root;
+
     for (directory, git_root, line, is_held) in [
         ("/home/ada/shop/web", shop, "rm a.py /home/ada/shop/b.py", false),
         ("/home/ada/shop/src", shop, "rm -r cache", true),
@@ -184,12 +185,14 @@ fn every_rule_holds_and_passes_its_examples() {
     for (rule, source) in rules().iter().zip(file()["rule"].as_array().unwrap()) {
         let holds = examples(source, "holds");
         let passes = examples(source, "passes");
+
         assert!(!holds.is_empty() && !passes.is_empty(), "{} needs examples", rule.id);
         assert!(
             std::ptr::eq(approval_shell::rule(&rule.id).unwrap(), rule),
             "{} is repeated",
             rule.id
         );
+
         for line in holds {
             assert_eq!(matched(line), [&*rule.id], "{line}");
         }

@@ -35,6 +35,7 @@ fn match_includes_the_text_that_feeds_it() {
 #[test]
 fn any_way_to_work_elsewhere_changes_the_directory() {
     let changes = |line| analyze(line).unwrap().changes_directory;
+
     for line in [
         "cd a",
         "ls; (pushd a)",
@@ -47,6 +48,7 @@ fn any_way_to_work_elsewhere_changes_the_directory() {
     ] {
         assert!(changes(line), "{line}");
     }
+
     for line in ["ls a", "echo cd a", "grep -C 3 a b", "sudo terraform destroy"] {
         assert!(!changes(line), "{line}");
     }

@@ -75,6 +75,7 @@ fn exception_applies_only_to_what_the_hook_selects() {
 #[test]
 fn exception_covers_one_command_and_nothing_that_resembles_it() {
     let rules = RuleSet::parse(RULES).unwrap();
+
     for line in [
         "kubectl apply --context staging; kubectl apply",
         "kubectl apply --context staging -f <(kubectl apply)",
@@ -118,6 +119,7 @@ fn exception_does_not_apply_if_an_alias_overrides_its_option() {
             format!("[[rule]]\nid = 'kubernetes-apply'\nexcept = ['kubectl apply {option} ...']");
         let rules = RuleSet::parse(&text).unwrap();
         let line = format!("kubectl apply -f a {arguments}");
+
         assert_eq!(
             selected(&rules, &line, PROJECT).contains(&"kubernetes-apply"),
             is_held,
@@ -129,6 +131,7 @@ fn exception_does_not_apply_if_an_alias_overrides_its_option() {
 #[test]
 fn exception_does_not_apply_in_another_environment() {
     let rules = RuleSet::parse(RULES).unwrap();
+
     for line in [
         "RAILS_ENV=production bin/rails db:reset",
         "DATABASE_URL=eu bundle exec rails db:reset",
@@ -199,5 +202,6 @@ fn invalid_file_is_refused_with_its_problem() {
         let error = RuleSet::parse(&text).and_then(|rules| rules.check_examples()).unwrap_err();
         assert!(error.to_string().contains(problem), "{error}");
     }
+
     RuleSet::parse(RULES).unwrap().check_examples().unwrap();
 }

@@ -199,6 +199,7 @@ mod tests {
                 assert_eq!(tls(&url, None), [expected], "{url}");
             }
         }
+
         assert_eq!(tls("postgres://u@localhost,db:5433,[::1]/d", None), [false, true, false]);
         assert_eq!(tls("postgres://u:a?sslmode=disable@db/d", None), [true], "in a password");
     }

@@ -108,14 +108,18 @@ mod tests {
         let take =
             |seconds| changed.take_at(start + Duration::from_secs(seconds), MAX_SWEEP_INTERVAL);
         let default = Namespace::default_namespace();
+
         assert_eq!(take(0), Selector::All);
+
         changed.insert(&default);
         changed.insert(&default);
         assert_eq!(take(1), Selector::Some(vec![default]));
         assert_eq!(take(24), Selector::Some(Vec::new()));
         assert_eq!(take(25), Selector::All);
+
         changed.insert_all();
         assert_eq!(take(26), Selector::All);
+
         for number in 0..=MAX_CHANGED_LOGS {
             changed.insert(&Namespace::parse(number.to_string()).unwrap());
         }

@@ -426,6 +426,7 @@ mod tests {
     #[test]
     fn begins_at_ignores_later_appends() {
         let at = |revision, tag| Position { revision, tag };
+
         for head in [4, 5, 900] {
             let log = Log {
                 epoch: Uuid::nil(),
@@ -442,6 +443,7 @@ mod tests {
             assert_eq!(log.begins_at(at(4, 45)), Err(Error::HistoryChanged));
             assert_eq!(log.begins_at(at(5, 1)), Err(Error::HistoryChanged));
         }
+
         let whole = Log {
             epoch: Uuid::nil(),
             floor: 0,

@@ -131,7 +131,9 @@ mod tests {
             approval_id: "7".to_owned(),
             ..Default::default()
         };
+
         let Err(Error::Invalid(violations)) = parse(request) else { panic!("it is invalid") };
+
         let fields: Vec<String> = violations.into_iter().map(|one| one.field).collect();
         assert_eq!(
             fields,

@@ -459,6 +459,7 @@ mod tests {
         let [one, two, three] = [1, 2, 3].map(Uuid::from_u128);
         let [usual, acme] = ["default", "acme"].map(|name| Namespace::parse(name).unwrap());
         let review = |ids: &[Uuid]| page_of(&usual, ids);
+
         for (page, ids, is_for_them) in [
             (format!("/approvals/{one}"), &[one][..], true),
             (format!("/approvals/{one}"), &[two], false),
@@ -478,6 +479,7 @@ mod tests {
             assert_eq!(is_page_of(&page, &usual, ids), is_for_them, "{page} {ids:?}");
         }
         assert!(is_page_of(&page_of(&acme, &[one]), &acme, &[one]));
+
         let many: Vec<Uuid> = (1..=MAX_REVIEW_REQUESTS as u128 + 1).map(Uuid::from_u128).collect();
         assert!(!is_page_of(&page_of(&usual, &many), &usual, &[one]), "more than the page shows");
     }

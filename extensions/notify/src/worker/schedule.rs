@@ -173,6 +173,7 @@ mod tests {
     fn receiver_that_is_down_gets_few_attempts_until_one_succeeds() {
         let mut schedule = Schedule::default();
         insert(&mut schedule, 0..20_000, 0);
+
         let mut now = Instant::now();
         let mut attempts = 0;
         for _ in 0..1_000 {
@@ -182,7 +183,9 @@ mod tests {
             }
             now += PROBE_INTERVAL / 10;
         }
+
         assert_eq!(attempts, MAX_TURNS + 99);
+
         let probe = schedule.start_turn(now).unwrap();
         schedule.finish_turn(delivered(probe));
         assert_eq!(start_all(&mut schedule, now).len(), MAX_TURNS);

@@ -92,6 +92,7 @@ mod tests {
         {
             assert!(passkey_url(url).is_ok(), "{url}");
         }
+
         for (url, reason) in [
             ("https://192.0.2.1", "IP address"),
             ("http://127.0.0.1:8080", "IP address"),

@@ -301,6 +301,7 @@ mod tests {
         let listed = format!(
             "{text}[[people]]\nname = \"C. Smith\"\nprincipals = [\"corp:carol@a.example\"]\n"
         );
+
         for (refused, why) in [
             (add(&listed, &name("carol"), &no_files), "may be C. Smith"),
             (without(&with_approver("corp:Bob@a.example"), "bob"), "may be bob"),

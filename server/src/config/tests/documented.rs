@@ -114,6 +114,7 @@ fn every_example_is_valid() {
     let mut examples = 0;
     let docs = files(&Path::new(env!("CARGO_WORKSPACE_DIR")).join("docs")).into_iter();
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
+
     for path in docs.chain([PathBuf::from("README.md")]) {
         for block in page(&path).split("```toml").skip(1) {
             let (mark, text) = block.split_once('\n').unwrap();
@@ -122,6 +123,7 @@ fn every_example_is_valid() {
             if text.starts_with("[[tests]]") {
                 continue;
             }
+
             let errors = [
                 read(text, &[]).err(),
                 parse_policy(text).err().map(join_errors),
@@ -136,5 +138,6 @@ fn every_example_is_valid() {
             examples += 1;
         }
     }
+
     assert!(examples > 5, "{examples}");
 }

@@ -54,11 +54,14 @@ fn jwks_file_is_relative_to_the_config() {
         let mut config = read(&format!("{issuer}jwks = \"{jwks}\"\n"), overrides)?;
         Ok::<_, String>(config.auth.jwt.remove("corp").unwrap().jwks)
     };
+
     assert!(matches!(keys("keys.json", &[]), Ok(JwksSource::File(file)) if file.is_absolute()));
     let elsewhere = [("AUTH__JWT__CORP__JWKS", "https://a/keys")];
     assert!(matches!(keys("keys.json", &elsewhere), Ok(JwksSource::Url(_))));
+
     let plaintext = keys("http://a.example/keys", &[]).unwrap_err();
     assert!(plaintext.contains("https"), "{plaintext}");
+
     let unknown = read(&format!("{issuer}jwks = \"k\"\nleeway = \"1h\"\n"), &[]);
     assert!(unknown.is_err());
     let taken = format!("{issuer}jwks = \"k\"\n").replace("corp", "tokens");
@@ -190,6 +193,7 @@ fn override_and_syntax_errors_do_not_include_values() {
             assert!(!error.contains("s3cret"), "{error}");
         }
     }
+
     for line in ["url = s3cret", "url = 's3cret", "[s3cret", "pool_size = 's3cret'"] {
         let error = read(&format!("[database]\n{line}\n"), &[]).expect_err(line);
         assert!(!error.contains("s3cret"), "{error}");

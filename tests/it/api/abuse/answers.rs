@@ -105,12 +105,14 @@ async fn stalled_subscriber_is_reset_and_its_connection_stays_open() {
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 1)]).await;
     peer.call(1, "WatchApprovals", "viewer").await;
     peer.read_to(DATA).await.expect("the beginning of the stream");
+
     // Exceed the stream's read-ahead buffer.
     let backend = server.caller("backend").await;
     for number in 0..40 {
         backend.require(&format!("w{number}"), "delete_workspace").await;
     }
     assert_eq!(peer.read_to(RST_STREAM).await.unwrap().code(), CANCEL);
+
     // The second bookmark comes after the time for which a reset stream may keep its bytes.
     peer.call(3, "WatchApprovals", "viewer").await;
     peer.send(&frame(WINDOW_UPDATE, 0, 3, &10_000_u32.to_be_bytes())).await.unwrap();

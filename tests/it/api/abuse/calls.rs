@@ -88,10 +88,12 @@ async fn call_beyond_the_waiting_quota_is_answered_without_a_wait() {
         let request = RequireApprovalRequest { wait, ..request(workspace, "delete_workspace") };
         async move { caller.ask(request).await }
     };
+
     let mut calls: JoinSet<_> = ["w1", "w2", "w3"].map(waiting).into_iter().collect();
     for _ in 0..2 {
         assert_eq!(calls.join_next().await.unwrap().unwrap().unwrap().outcome(), Outcome::Pending);
     }
+
     let alice = server.caller("alice").await;
     for workspace in ["w1", "w2", "w3"] {
         alice.approve(&backend.require_pending_id(workspace, "delete_workspace").await).await;
@@ -109,6 +111,7 @@ async fn disconnect_frees_the_slots_of_a_waiting_call() {
     let mut server = ServerBuilder::new(&database.url).config(config).spawn().await;
     let metrics = server.admin().await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+
     // A leaked waiting slot would fail the second round, and a leaked call slot the third.
     for workspace in ["w1", "w2", "w3"] {
         let backend = server.caller("backend").await;
@@ -117,6 +120,7 @@ async fn disconnect_frees_the_slots_of_a_waiting_call() {
             answer = backend.ask(call) => panic!("{workspace} did not wait: {answer:?}"),
             () = until_waiting(metrics, 1) => {}
         }
+
         drop(backend);
         let freed = tokio::time::timeout(Duration::from_secs(50), until_waiting(metrics, 0)).await;
         freed.expect("the slot is free before the wait is over");
@@ -132,9 +136,11 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
     let limits = Limits { calls_per_principal: CALLS_PER_PRINCIPAL as usize, ..LIMITS };
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
+
     let session = database.connect().await;
     let lock = "BEGIN; LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
     session.batch_execute(lock).await.unwrap();
+
     let mut peer = Peer::new(server.address, &[]).await;
     for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
         peer.call(stream, "ListApprovals", "viewer").await;
@@ -143,18 +149,21 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
         AND wait_event_type = 'Lock' AND query LIKE '%/* newest%'";
     // The database serves two lists of one principal at once.
     database.until_count(waiting, 2..=2).await;
+
     for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
         peer.cancel_call(stream).await;
     }
     // The next call succeeds, because the others have been cancelled.
     peer.call(2 * CALLS_PER_PRINCIPAL + 1, "ListApprovals", "viewer").await;
     peer.read_to(HEADERS).await.unwrap();
+
     let viewer = server.caller("viewer").await;
     let list = async || viewer.list(ListApprovalsRequest::default()).await;
     assert_has_retry_delay(
         &list().await.expect_err("they are still there"),
         Code::ResourceExhausted,
     );
+
     session.batch_execute("ROLLBACK").await.unwrap();
     eventually("their work is done", async || list().await.is_ok()).await;
 }
@@ -209,6 +218,7 @@ async fn oversized_request_is_refused_with_a_reason() {
 async fn unauthenticated_callers_use_no_call_slot() {
     let limits = Limits { calls: 1, calls_per_principal: 1, ..LIMITS };
     let server = server(limits).await;
+
     let mut peer = Peer::new(server.address, &[]).await;
     for stream in (1..).step_by(2).take(500) {
         peer.begin(stream, "RequireApproval", "nobody-we-know").await;
@@ -216,9 +226,11 @@ async fn unauthenticated_callers_use_no_call_slot() {
             assert_others_are_served(server.address).await;
         }
     }
+
     for _ in 0..500 {
         peer.read_to(HEADERS).await.unwrap();
     }
+
     tokio::time::timeout(Duration::from_secs(30), ask(&server.caller("backend").await))
         .await
         .unwrap()

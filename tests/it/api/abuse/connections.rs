@@ -65,12 +65,14 @@ async fn connections_without_a_ping_response_are_closed() {
     let database = Database::new().await;
     let limits = Limits { ping_interval: Duration::from_secs(3), ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
+
     let [mut gone, mut quiet] =
         [Peer::new(server.address, &[]).await, Peer::new(server.address, &[]).await];
     for peer in [&mut gone, &mut quiet] {
         peer.call(1, "WatchApprovals", "viewer").await;
         peer.read_to(HEADERS).await.expect("the beginning of the stream");
     }
+
     let alive = async {
         for _ in 0..3 {
             quiet.read_to(PING).await.unwrap();
@@ -88,8 +90,10 @@ async fn idle_connections_are_evicted_for_new_ones() {
     let viewer = server.caller("viewer").await;
     let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.unwrap();
     stream.message().await.unwrap().unwrap();
+
     let idle = server.caller("backend").await;
     idle.require("w1", "delete_workspace").await;
+
     let mut flood = Vec::new();
     for number in 0..10 * MAX_CONNECTIONS {
         if number % 2 == 0 {
@@ -104,10 +108,12 @@ async fn idle_connections_are_evicted_for_new_ones() {
             assert_others_are_served(server.address).await;
         }
     }
+
     eventually("there are no more than there are seats for", async || {
         flood.iter().filter(|socket| is_open(socket)).count() < MAX_CONNECTIONS
     })
     .await;
+
     // Connections that never made a call did not evict those with a current or earlier call.
     idle.require("w2", "delete_workspace").await;
     let event = stream.message().await.unwrap().unwrap();
@@ -118,6 +124,7 @@ async fn idle_connections_are_evicted_for_new_ones() {
 async fn a_new_connection_is_refused_if_all_others_are_in_use() {
     const MAX_CONNECTIONS: usize = 5;
     let server = server(MAX_CONNECTIONS).await;
+
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let mut callers = Vec::new();
     // Streams alone cannot fill the server, so these are calls whose responses nobody reads.
@@ -127,9 +134,11 @@ async fn a_new_connection_is_refused_if_all_others_are_in_use() {
         peer.read_to(HEADERS).await.unwrap();
         callers.push(peer);
     }
+
     let mut one_more = connect(server.address).await;
     let end = timeout(Duration::from_secs(5), one_more.read(&mut [0])).await;
     assert!(matches!(end, Ok(Ok(0) | Err(_))), "it is not left waiting: {end:?}");
+
     let asked = RequireApprovalRequest { wait, ..request("w1", "delete_workspace") };
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
     let refused = match endpoint.connect().await {
@@ -137,6 +146,7 @@ async fn a_new_connection_is_refused_if_all_others_are_in_use() {
         Err(_) => true,
     };
     assert!(refused);
+
     drop(callers.pop());
     eventually("there is room again", async || {
         let endpoint = endpoint.clone();
@@ -175,6 +185,7 @@ async fn a_server_survives_running_out_of_file_descriptors() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), &database.url, "");
+
     let mut command = Command::new("sh");
     command
         .arg("-c")
@@ -183,10 +194,12 @@ async fn a_server_survives_running_out_of_file_descriptors() {
     command.arg(crate::program::SERVER).arg("serve").arg("--config").arg(config);
     command.kill_on_drop(true).stderr(Stdio::null());
     let (_child, address) = start(command).await;
+
     let mut flood = Vec::new();
     for _ in 0..3 * MAX_OPEN_FILES {
         flood.push(connect(address).await);
     }
+
     assert_others_are_served(address).await;
     check_health(address).await;
 }

@@ -29,19 +29,24 @@ async fn ends(process: &mut Process) {
 async fn drain_finishes_despite_silent_and_stalled_peers() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).settings(&[DRAIN_GRACE]).spawn().await;
+
     let _silent = TcpStream::connect(process.address).await.unwrap();
+
     let mut reads_nothing = Peer::new(process.address, &[]).await;
     let pings = frame(PING, 0, 0, &[0; 8]).repeat(10_000);
     while let Ok(sent) = timeout(Duration::from_millis(500), reads_nothing.send(&pings)).await {
         sent.expect("not closed yet");
     }
+
     let mut takes_nothing = Peer::new(process.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
     for (stream, call) in [(1, "GetPolicy"), (3, "WatchApprovals")] {
         takes_nothing.call(stream, call, "viewer").await;
         takes_nothing.read_to(HEADERS).await.expect("the beginning of an answer");
     }
+
     let mut says_half = Peer::new(process.address, &[]).await;
     says_half.begin(1, "RequireApproval", "backend").await;
+
     ends(&mut process).await;
     process.logs("the grace period is over").await;
 }

@@ -93,11 +93,14 @@ async fn client_that_cancels_more_calls_than_a_connection_holds_is_disconnected(
         bytes.extend(frame(HEADERS, END_HEADERS, stream, &block));
         bytes.extend(frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes()));
     }
+
     // It may be closed before all of it is sent.
     let _ = peer.send(&bytes).await;
+
     let received = peer.read_to(GOAWAY).await.expect("told to go away");
     assert_eq!(received.code(), ENHANCE_YOUR_CALM);
     peer.read_to_the_end().await;
+
     assert_others_are_served(server.address).await;
 }
 
@@ -108,9 +111,11 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
     const MALFORMED_CALLS: usize = 256;
     let Fixture { server, .. } = Fixture::new().await;
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
+
     for (calls, calm) in [(MALFORMED_CALLS, true), (MALFORMED_CALLS + 1, false)] {
         let mut peer = Peer::new(server.address, &[]).await;
         peer.read_to(SETTINGS).await.unwrap();
+
         let mut bytes = Vec::new();
         for stream in (1..).step_by(2).take(calls) {
             bytes.extend(frame(HEADERS, END_HEADERS, stream, &block));
@@ -120,6 +125,7 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
         bytes.extend(frame(PING, 0, 0, &[0; 8]));
         // It may be closed before all of it is sent.
         let _ = peer.send(&bytes).await;
+
         let received = loop {
             let frame = peer.read().await.unwrap();
             if let PING | GOAWAY = frame.kind {
@@ -129,6 +135,7 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
         assert_eq!(received.kind == PING, calm, "{calls}: {received:?}");
         assert!(calm || received.code() == ENHANCE_YOUR_CALM, "{received:?}");
     }
+
     assert_others_are_served(server.address).await;
 }
 

@@ -52,6 +52,7 @@ async fn call(address: SocketAddr, subject: &str, rpc: Rpc, bytes: usize) {
 #[tokio::test]
 async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
     let (Fixture { server, .. }, turns) = start().await;
+
     for &rpc in Rpc::ALL {
         let sizes = match rpc {
             Rpc::GetApproval
@@ -79,6 +80,7 @@ async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
                 vec![(LARGE_BYTES, None), (HUGE_BYTES, Some(Write))]
             }
         };
+
         for (bytes, class) in sizes {
             turns
                 .check(rpc.path(), class, async |subject| {

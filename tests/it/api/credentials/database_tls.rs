@@ -175,6 +175,7 @@ async fn a_server_works_with_a_database_that_requires_tls() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
     secured.store(NAME, "").migrate().await.unwrap();
+
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("ca.pem"), secured.authority.pem()).unwrap();
     let url =
@@ -183,8 +184,10 @@ async fn a_server_works_with_a_database_that_requires_tls() {
     let text = fs::read_to_string(&config).unwrap();
     let trusting = text.add_key("database.ca", "ca.pem");
     fs::write(&config, trusting).unwrap();
+
     let process = Process::of(dir).await;
     process.caller("backend").await.require("w1", "secret_write").await;
+
     let sessions = "SELECT count(*) FILTER (WHERE s.ssl), count(*) FILTER (WHERE NOT s.ssl)
         FROM pg_stat_ssl AS s JOIN pg_stat_activity AS a USING (pid) WHERE a.client_addr IS NOT NULL";
     let sessions = secured.admin().await.query_one(sessions, &[]).await.unwrap();

@@ -169,6 +169,7 @@ async fn quorum_needs_a_different_principal_for_each_place_of_a_group() {
     let require = r#"SET session_replication_role = replica;
         UPDATE approval_authority.approvals SET approvers_from = '["tokens:dba", "tokens:dba"]'"#;
     thief.database.execute(require).await;
+
     // Bob completes the quorum, but he is no DBA.
     let by_dbas = |dbas: &[&str]| {
         let approvers = [dbas, &["tokens:bob"]].concat();
@@ -179,9 +180,11 @@ async fn quorum_needs_a_different_principal_for_each_place_of_a_group() {
             dbas.len(),
         )
     };
+
     thief.assert_refused(&by_dbas(&["tokens:alice"]), "required group").await;
     thief.assert_refused(&by_dbas(&["tokens:alice", "tokens:alice"]), "required group").await;
     thief.assert_refused(&by_dbas(&["tokens:alice", "tokens:backend"]), "required group").await;
+
     thief.assert_accepted(&by_dbas(&["tokens:alice", "tokens:carol"])).await;
 }
 

@@ -393,6 +393,7 @@ async fn approval_that_the_schema_keeps_open_does_not_cost_others_their_events()
         WHERE id = '{forged}'"
     );
     site.database.execute(&approve).await;
+
     // On one thread, both cancellations are queued before the executor takes the first.
     let executor = Executor::new(site.database.store());
     let namespace = Namespace::default_namespace();
@@ -400,8 +401,10 @@ async fn approval_that_the_schema_keeps_open_does_not_cost_others_their_events()
         let command = Command::Cancel { cause: CancelCause::Restore, by: None };
         executor.command(&namespace, id.parse().unwrap(), command, CommitPermissions::unchecked())
     };
+
     let (refused, cancelled) = tokio::join!(cancel(&forged), cancel(&site.pending));
     assert!(refused.is_err() && cancelled.is_ok(), "{refused:?} {cancelled:?}");
+
     assert_names(&site.begin_history().await, &[forged]);
     site.assert_works().await;
 }

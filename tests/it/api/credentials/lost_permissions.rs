@@ -94,10 +94,13 @@ async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_str
             .await
             .unwrap();
     }
+
     let viewer = Caller::with_min_windows(server.address, "viewer").await;
     let mut stream = viewer.watch(crate::watch::from(WatchStart::Pending)).await.unwrap();
+
     let narrower = without("tokens:viewer") + &binding("viewer", "viewer", "workspaces = ['w1']");
     server.reload(&narrower, &tokens_text()).await;
+
     let ended = next(&mut stream).await.expect_err("the list is outdated");
     assert_eq!(refusal(&ended), (Code::Unavailable, "POLICY_RELOADED".to_owned()));
 }
@@ -152,13 +155,17 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let alice = server.caller("alice").await;
     let bob = server.caller("bob").await;
+
     let first = watch(&alice).await.unwrap();
     let _second = watch(&alice).await.unwrap();
     let too_many = (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned());
     let too_many_in_all = (Code::Unavailable, "OVERLOADED".to_owned());
+
     assert_eq!(refusal(&watch(&alice).await.unwrap_err()), too_many);
+
     let _third = watch(&bob).await.unwrap();
     assert_eq!(refusal(&watch(&bob).await.expect_err("the last is for others")), too_many_in_all);
+
     drop(first);
     let until = std::time::Instant::now() + Duration::from_secs(30);
     while let Err(refused) = watch(&alice).await {
@@ -174,8 +181,10 @@ async fn waiting_call_is_reevaluated_under_the_new_policy() {
     let lagging = ServerBuilder::new(&database.url).start().await;
     let (held, call) = waiting(&backend).await;
     let (_, other) = waiting(&backend).await;
+
     let stricter = policy_text().set("defaults.approvals_required", 2);
     server.reload(&stricter, &tokens_text()).await;
+
     // A server that has not reloaded yet accepts the verdict, but no waiting call uses it.
     lagging.caller("alice").await.approve(&held).await;
     let until = std::time::Instant::now() + Duration::from_secs(30);
@@ -191,9 +200,11 @@ async fn waiting_call_is_reevaluated_under_the_new_policy() {
         }
         assert!(std::time::Instant::now() < until, "it asks anew");
     };
+
     assert_ne!(anew.id, held);
     assert_eq!(anew.approvals_required, 2);
     assert_eq!(alice.state(&held).await, ApprovalState::Cancelled);
+
     call.abort();
     other.abort();
 }

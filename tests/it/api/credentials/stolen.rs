@@ -125,15 +125,18 @@ async fn request_that_misses_its_actions_requirements_is_refused() {
         .add_key("actions.secret_write.require_reason", true)
         + people;
     server.reload(&policy, &tokens_text()).await;
+
     let mut asked = request("w1", "secret_write");
     asked.context = Some(context(&[("value", 1.0)]));
     asked.reason = " \u{200b}\u{2800}\u{3164}\u{ad}".to_owned();
+
     let refused = backend.ask(asked.clone()).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
     let details = refused.get_error_details();
     let fields = &details.bad_request().unwrap().field_violations;
     let fields: Vec<&str> = fields.iter().map(|violation| violation.field.as_str()).collect();
     assert_eq!(fields, ["context.name", "reason", "on_behalf_of"]);
+
     asked.reason = "the old one leaked".to_owned();
     asked.context = Some(context(&[("name", 1.0), ("value", 1.0)]));
     asked.on_behalf_of = "sam@corp.example".to_owned();

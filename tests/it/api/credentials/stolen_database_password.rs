@@ -237,6 +237,7 @@ const UNLOGGED_CHANGES: &[&str] = &[
 #[tokio::test]
 async fn service_password_cannot_approve_without_an_event() {
     let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
+
     backend.require("w1", "org_token_mint").await;
     for workspace in ["w2", "w3"] {
         alice.approve(&backend.require_pending_id(workspace, "delete_workspace").await).await;
@@ -247,6 +248,7 @@ async fn service_password_cannot_approve_without_an_event() {
         admin.put_workspace(workspace, "").await.unwrap();
     }
     alice.stop("", "nobody").await.unwrap();
+
     let thief = connect(&database.url).await;
     for statement in UNLOGGED_CHANGES {
         for constraints in ["DEFERRED", "IMMEDIATE"] {
@@ -302,6 +304,7 @@ async fn migrate_revokes_other_privileges() {
     let database = Database::new().await;
     let owner = database.connect().await;
     let service = database.store();
+
     for (change, can_rewrite) in [
         ("GRANT UPDATE ON approval_authority.events TO approval_authority_service", true),
         ("GRANT UPDATE (note) ON approval_authority.events TO PUBLIC", true),
@@ -316,6 +319,7 @@ async fn migrate_revokes_other_privileges() {
         let rewrites =
             service.privileges().await.unwrap() == LogPrivileges::Rewrite("service".to_owned());
         assert_eq!(rewrites, can_rewrite, "{change}");
+
         database.owners_store().migrate().await.unwrap();
         assert_eq!(service.privileges().await.unwrap(), LogPrivileges::Append);
         assert_granted(&owner).await;

@@ -161,7 +161,9 @@ async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
     drop(server);
+
     site.database.execute(DISABLE_PROTECTIONS).await;
+
     for (revision, column, value) in
         [(1, "consumed_by", "'x'"), (2, "requester", "'x'"), (2, "is_merged_stop", "true")]
     {
@@ -200,6 +202,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
     for (workspace, parent) in [("team", ""), ("w1", "team")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
+
     reports_each(
         &site,
         server,
@@ -222,6 +225,7 @@ async fn an_audit_checks_who_stopped_what() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     server.caller("alice").await.stop("", "sam").await.unwrap();
+
     reports_each(
         &site,
         server,
@@ -267,6 +271,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
         let server = site.server().await;
         server.caller("backend").await.require("w1", "delete_workspace").await;
         server.stop().await;
+
         let consume = format!(
             "SET session_replication_role = replica;
             INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state, verdicts,
@@ -281,6 +286,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
                 expire_time = create_time + interval '1 minute'"
         );
         site.database.execute(&consume).await;
+
         let _server = site.server().await;
         let tree = site.until_signed().await;
         let found = site.audit(&site.database.store(), &tree).await.unwrap_err();
@@ -297,14 +303,17 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     let store = site.database.store();
     let owner = site.database.connect().await;
     let next = "SELECT coalesce(extract(hour FROM a.escalate_time - a.create_time), 0)::bigint FROM approval_authority.approvals AS a";
+
     for (clock, step) in [("0 hours", 1), ("2 hours", 4), ("5 hours", 0)] {
         site.database.move_clock(clock).await;
         site.database.until_count(next, step..=step).await;
         let tree = site.until_signed().await;
         assert!(site.audit(&store, &tree).await.is_ok(), "after {clock}");
     }
+
     drop(server);
     let tree = site.until_signed().await;
+
     for (time, is_right) in [
         ("a.create_time + interval '4 hours'", false),
         ("a.create_time + interval '3 hours'", false),
@@ -342,13 +351,16 @@ async fn audit_covers_budgets_and_stale_requests() {
     let server = site.server_with(&(policy_text() + &recipe("Budgets") + &recipe(HEADING))).await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
+
     use_190(&backend).await;
     for asked in [refund("w1", 15.0), deploy("api", 41)] {
         backend.require_pending(asked).await;
     }
     execute(&backend, &alice, deploy("api", 42)).await;
+
     let tree = site.until_signed().await;
     drop(server);
+
     for alter in [
         r#"events SET budget_use = budget_use || '{"amount": "1"}'"#,
         "approvals SET budget_excess = NULL",
@@ -367,14 +379,17 @@ async fn an_audit_compares_the_tags_of_workspaces_with_their_events() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     let admin = server.caller("admin").await;
+
     for (workspace, tags) in [("plain", &[][..]), ("w1", &["a"]), ("w1", &["b"]), ("gone", &["a"])]
     {
         admin.put_tagged(workspace, "", tags).await.unwrap();
     }
     admin.delete_workspace("gone", false).await.unwrap();
+
     let tree = site.until_signed().await;
     drop(server);
     site.audit(&site.database.store(), &tree).await.expect("nothing is altered yet");
+
     for alter in [
         r#"UPDATE approval_authority.workspaces SET tags = '["a"]' WHERE id = 'plain'"#,
         r#"UPDATE approval_authority.workspaces SET tags = '["a"]', revision = 1 WHERE id = 'w1'"#,

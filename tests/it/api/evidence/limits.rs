@@ -133,16 +133,20 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
 async fn events_from_before_the_proofs_are_counted_and_not_verified() {
     let site = SigningDeployment::new().await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(2), "there is nothing to verify");
+
     let without = ServerBuilder::new(&site.database.url).spawn().await;
     let old = one_operation(&without, "w1").await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(2), "nothing is signed");
+
     let server = site.server().await;
     one_operation(&server, "w2").await;
     // During a rollout, servers with and without proofs write one log.
     one_operation(&without, "w3").await;
+
     let tree = site.until_signed().await;
     let counts = site.audit(&site.database.store(), &tree).await.unwrap();
     assert_eq!((counts.verified, counts.without_leaf), (4, 8));
+
     let none = site.run(&["receipt", &old]).await;
     let why = String::from_utf8(none.stderr).unwrap();
     assert!(none.status.code() == Some(1) && why.contains("without `[evidence]`"), "{why}");

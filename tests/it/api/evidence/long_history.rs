@@ -36,6 +36,7 @@ async fn audit_names_an_altered_tile_above_the_leaves() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
+
     // The third level begins at 256 events.
     for group in 0..10 {
         let workspaces: Vec<_> = (0..28).map(|number| format!("w{group}-{number}")).collect();
@@ -43,6 +44,7 @@ async fn audit_names_an_altered_tile_above_the_leaves() {
     }
     let tree = site.until_signed().await;
     drop(server);
+
     let alter =
         "UPDATE approval_authority.tree_tiles SET hashes = sha256('') || substr(hashes, 33)";
     let delete = "DELETE FROM approval_authority.tree_tiles";

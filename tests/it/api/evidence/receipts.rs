@@ -151,6 +151,7 @@ async fn the_example_in_python_passes_the_vectors() {
     let file = dir.path().join("receipt.json");
     let passkeys = dir.path().join("passkeys.json");
     std::fs::write(&passkeys, vectors["passkeys"].to_string()).unwrap();
+
     let check = async |with_passkeys: bool| {
         let mut python = Command::new("python3");
         python.arg(format!("{root}/examples/check_receipt.py")).arg(&file);
@@ -161,6 +162,7 @@ async fn the_example_in_python_passes_the_vectors() {
         let (code, text) = code_and_output(&python.output().await.unwrap());
         (serde_json::Value::from(code), text)
     };
+
     for case in
         ["cases", "signed_cases"].iter().flat_map(|key| vectors[*key].as_array().expect(key))
     {
@@ -168,6 +170,7 @@ async fn the_example_in_python_passes_the_vectors() {
         let (code, text) = check(true).await;
         assert_eq!(code, case["exit"], "{}: {text}", case["name"]);
         assert!(text.contains(case["says"].as_str().unwrap_or_default()), "{text}");
+
         if let Some(other) = case.get("exit_without_passkeys").filter(|other| **other != code) {
             let (code, text) = check(false).await;
             assert!(code == *other && text.contains("the server's claim"), "{text}");
@@ -226,7 +229,9 @@ async fn person_with_two_verdicts_counts_once_and_passes_audits_and_erasure() {
     let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + rules)).await;
     let backend = server.caller("backend").await;
+
     let approval = backend.require_pending_id("tree", "launch").await;
+
     for (approver, progress) in [
         ("tree-approver", "1 of 3 approvals"),
         ("alice", "1 of 3 approvals"),
@@ -236,6 +241,7 @@ async fn person_with_two_verdicts_counts_once_and_passes_audits_and_erasure() {
         let decided = server.caller(approver).await.approve(&approval).await;
         assert_eq!(approval_display::progress(&decided), progress, "{approver}");
     }
+
     assert_eq!(backend.require("tree", "launch").await.outcome(), Outcome::Approved);
     site.verify_receipts_and_audit_erasure(&[approval]).await;
 }
@@ -247,15 +253,19 @@ async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
     let server = site.server_with(&(policy_text() + &recipe(series::HEADING))).await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
+
     let mut overtaken = Vec::new();
     for version in [1, 2] {
         overtaken.push(backend.require_pending(deploy("api", version)).await.id);
         backend.ask(with_reason("another reason", deploy("api", version))).await.unwrap();
     }
+
     alice.approve(&overtaken[1]).await;
     series::execute(&backend, &alice, deploy("api", 3)).await;
+
     assert_eq!(alice.deny(&overtaken[0]).await.additional_reasons, ["another reason"]);
     assert_eq!(alice.state(&overtaken[1]).await, ApprovalState::Revoked);
+
     site.database.move_clock("1 day").await;
     site.verify_receipts_and_audit_erasure(&overtaken).await;
 }

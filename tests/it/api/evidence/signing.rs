@@ -57,24 +57,30 @@ async fn crash_while_signing_leaves_one_checkpoint_per_size() {
     let owner = site.database.connect().await;
     let holder = site.database.connect().await;
     owner.batch_execute(RECORD_CHECKPOINTS).await.unwrap();
+
     let before_it_stores = "BEGIN; LOCK TABLE approval_authority.tree_tiles";
     let before_it_publishes = "BEGIN; SELECT pg_advisory_xact_lock(7)";
+
     for (place, step) in [before_it_stores, before_it_publishes].into_iter().enumerate() {
         let server = site.server().await;
         one_operation(&server, &format!("first-{place}")).await;
         site.until_signed().await;
+
         holder.batch_execute(step).await.unwrap();
         one_operation(&server, &format!("second-{place}")).await;
         site.database.until_a_lock_is_waited_for().await;
         // The signer hangs, and approvals go on.
         one_operation(&server, &format!("third-{place}")).await;
+
         server.signal(Signal::SIGKILL);
         drop(server);
         holder.batch_execute("ROLLBACK").await.unwrap();
+
         let next = site.server().await;
         one_operation(&next, &format!("fourth-{place}")).await;
         assert_eq!(verified(&site).await.verified, 16 * (place as u64 + 1));
     }
+
     check_published(&owner).await;
 }
 
@@ -117,6 +123,7 @@ async fn changed_logs_are_signed_together() {
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let holder = site.database.connect().await;
+
     // The first tenant has more events than its share of a batch.
     let tenants = (0..100).chain([0; 50]).enumerate();
     let calls = tenants.map(|(number, tenant)| {
@@ -125,15 +132,18 @@ async fn changed_logs_are_signed_together() {
             request(&format!("w{number}"), "delete_workspace"),
         )
     });
+
     // However slow the calls are, the signer finds their events all at once.
     holder.batch_execute("BEGIN; LOCK TABLE approval_authority.trees").await.unwrap();
     join_all(calls.map(|call| backend.require_pending(call))).await;
     holder.batch_execute("ROLLBACK").await.unwrap();
+
     let signed = "SELECT coalesce(sum(signed_size), 0)::bigint FROM approval_authority.trees";
     site.database.until_count(signed, 150..).await;
     let transactions = "SELECT count(DISTINCT xmin::text) FROM approval_authority.trees";
     let transactions = site.database.count(transactions).await;
     assert!(transactions <= 5, "{transactions}");
+
     let audit = site.run(&["audit"]).await;
     assert_eq!(audit.status.code(), Some(0), "{audit:?}");
 }

@@ -152,6 +152,7 @@ async fn audit_reports_a_sweep_that_was_skipped() {
     let site = SigningDeployment::new().await;
     let server = server(&site).await;
     let held = server.caller("backend").await.require_pending_id("w1", "delete_workspace").await;
+
     // The sweep waits for this lock.
     let lock = site.database.connect().await;
     lock.batch_execute("BEGIN; SELECT 1 FROM approval_authority.approvals FOR UPDATE")
@@ -160,7 +161,9 @@ async fn audit_reports_a_sweep_that_was_skipped() {
     server.caller("alice").await.stop("w1", "tokens:backend").await.unwrap();
     let tree = site.until_signed().await;
     drop(server);
+
     assert!(site.audit(&site.database.store(), &tree).await.is_ok(), "the sweep is in progress");
+
     let skip = "UPDATE approval_authority.stops SET is_swept = true";
     site.database.execute(skip).await;
     let why = site.audit(&site.database.store(), &tree).await.unwrap_err().to_string();

@@ -119,10 +119,12 @@ async fn a_page_token_shows_no_hidden_workspace() {
     {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
+
     let one = ListWorkspacesRequest { page_size: 1, ..Default::default() };
     let mut all = admin.workspaces.clone();
     let first = all.list_workspaces(one.clone()).await.unwrap().into_inner();
     assert_eq!(first.workspaces[0].id, "above");
+
     let mut request = ListWorkspacesRequest { page_token: first.next_page_token, ..one };
     let mut seen = Vec::new();
     loop {
@@ -134,6 +136,7 @@ async fn a_page_token_shows_no_hidden_workspace() {
         }
         request.page_token = page.next_page_token;
     }
+
     assert_eq!(seen, ["mine", "nook"]);
 }
 
@@ -282,14 +285,17 @@ async fn only_its_requester_withdraws_a_request() {
     let bindings = ["requester", "viewer"].map(|role| binding(role, "stranger", everywhere));
     let Fixture { server, backend, .. } = with(&bindings).await;
     let stranger = server.caller("stranger").await;
+
     let consumed = backend.require_pending_id("w1", "secret_write").await;
     server.caller("alice").await.approve(&consumed).await;
     backend.require("w1", "secret_write").await;
     let pending = backend.require("w1", "secret_write").await.approval.unwrap();
+
     let refused = stranger.withdraw(&pending.id).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
     let refused = stranger.report(&consumed, OperationResult::Failed, "").await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+
     let mut seen = stranger.get(&pending.id).await.unwrap();
     seen.reader_view = None;
     assert_eq!(seen, pending);
@@ -298,12 +304,15 @@ async fn only_its_requester_withdraws_a_request() {
 #[tokio::test]
 async fn an_idempotency_key_is_for_its_principal_and_namespace() {
     let Fixture { server, backend, alice, .. } = with(&[]).await;
+
     let mut attempt = request("w1", "secret_write");
     attempt.idempotency_key = "attempt 1".to_owned();
+
     let held = backend.require_pending(attempt.clone()).await.id;
     alice.approve(&held).await;
     let through = backend.require_outcome(attempt.clone(), Outcome::Approved).await;
     assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held.clone()));
+
     let mut elsewhere = attempt.clone();
     elsewhere.namespace = "acme".to_owned();
     let other = server.caller("backend-2").await;
@@ -323,13 +332,16 @@ async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
     {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
+
     stranger.put_workspace("nook", "corner").await.expect("moved within its subtree");
+
     for workspace in ["hidden", "not in the tree"] {
         let approval = backend.require_pending_id(workspace, "secret_write").await;
         for (child, parent) in [(workspace, "mine"), (workspace, ""), ("mine", workspace)] {
             let refused = stranger.put_workspace(child, parent).await.unwrap_err();
             assert_eq!(refusal(&refused), denied("ROLE_MISSING"), "{child:?} below {parent:?}");
         }
+
         let unseen = stranger.get(&approval).await.unwrap_err();
         assert_eq!(refusal(&unseen).1, "APPROVAL_NOT_FOUND");
     }
@@ -344,6 +356,7 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
+
     let mut moving = database.connect().await;
     for delete in [false, true] {
         let away = moving.transaction().await.unwrap();
@@ -351,6 +364,7 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
             SELECT namespace FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE;
             UPDATE approval_authority.workspaces SET parent_id = 'hidden' WHERE id = 'nook'";
         away.batch_execute(statements).await.expect("locked, and moved");
+
         let caller = stranger.clone();
         let waits = tokio::spawn(async move {
             if !delete {
@@ -360,6 +374,7 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
         });
         database.until_a_lock_is_waited_for().await;
         away.commit().await.unwrap();
+
         let refused = waits.await.unwrap().unwrap_err();
         assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
         admin.put_workspace("nook", "mine").await.unwrap();

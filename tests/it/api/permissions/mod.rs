@@ -237,10 +237,12 @@ async fn nobody_approves_their_own_request() {
     let server =
         ServerBuilder::new(&database.url).policy(&format!("{}{both}", policy_text())).start().await;
     let own = denied("SELF_APPROVAL");
+
     let alice = server.caller("alice").await;
     let asked = alice.require_pending_id("w1", "secret_write").await;
     let refused = alice.decide(&asked, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), own);
+
     for name in ["alice", "tokens:alice", "Alice", "corp:alice", "alice@corp.example"] {
         let mut for_alice = request("w1", "secret_write");
         for_alice.on_behalf_of = name.to_owned();
@@ -249,6 +251,7 @@ async fn nobody_approves_their_own_request() {
         assert_eq!(refusal(&refused), own, "{name}");
         server.caller("bob").await.approve(&asked).await;
     }
+
     let state = alice.state(&asked).await;
     assert_eq!(state, proto::ApprovalState::Pending);
 }

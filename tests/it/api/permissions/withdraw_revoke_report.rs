@@ -111,17 +111,21 @@ async fn an_approver_settles_an_unknown_result_once() {
     let held = backend.require_pending_id("w1", "secret_write").await;
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
+
     let first = alice.report(&held, proto::OperationResult::Failed, "the details").await;
     assert_error(first, Code::PermissionDenied, "NOT_THE_REQUESTER");
+
     backend.report(&held, proto::OperationResult::Unknown, "the details").await.unwrap();
     let settled = alice.report(&held, proto::OperationResult::Failed, "the details").await.unwrap();
     assert_eq!(
         (settled.state(), settled.result()),
         (ApprovalState::Consumed, proto::OperationResult::Failed)
     );
+
     let again =
         backend.report(&held, proto::OperationResult::Succeeded, "the details").await.unwrap_err();
     assert_eq!(refusal(&again), precondition("RESULT_RECORDED"));
+
     let recorded = "SELECT count(*) FROM approval_authority.events
         WHERE type = 'RESULT_REPORTED' AND actor = 'tokens:alice' AND result = 'FAILED'";
     assert_eq!(database.count(recorded).await, 1);
@@ -132,21 +136,27 @@ async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() 
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let held = backend.require_pending_id("w1", "secret_write").await;
     alice.approve(&held).await;
+
     let attempt = |workspace: &str| {
         let mut ask = crate::harness::request(workspace, "secret_write");
         ask.idempotency_key = "attempt-1".to_owned();
         ask
     };
+
     let first = backend.require_outcome(attempt("w1"), Outcome::Approved).await;
     assert_eq!((first.outcome(), first.replayed), (Outcome::Approved, false));
+
     let again = backend.ask(attempt("w1")).await.expect("the same answer");
     assert_eq!((again.outcome(), again.replayed), (Outcome::Approved, true));
     assert_eq!(id(&again), held);
+
     let reused = backend.ask(attempt("w2")).await;
     assert_error(reused, Code::Aborted, "IDEMPOTENCY_KEY_REUSED");
+
     let somebody_else =
         server.caller("backend-2").await.require_outcome(attempt("w1"), Outcome::Pending).await;
     assert_eq!(somebody_else.outcome(), Outcome::Pending, "keys are each principal's own");
+
     backend.report(&held, proto::OperationResult::Succeeded, "the details").await.unwrap();
     let spent = backend.ask(attempt("w1")).await;
     assert_error(spent, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");

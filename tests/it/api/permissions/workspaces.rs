@@ -136,7 +136,9 @@ async fn all_invalid_fields_are_named() {
         tags: Some(proto::WorkspaceTags { names: vec!["Prod".to_owned()] }),
     };
     let request = PutWorkspaceRequest { workspace: Some(workspace) };
+
     let refused = admin.workspaces.put_workspace(request).await.unwrap_err();
+
     let details = tonic_types::StatusExt::get_error_details(&refused);
     let violations = &details.bad_request().unwrap().field_violations;
     let fields: Vec<&str> = violations.iter().map(|v| v.field.as_str()).collect();
@@ -144,6 +146,7 @@ async fn all_invalid_fields_are_named() {
         fields,
         ["workspace.namespace", "workspace.id", "workspace.parent_id", "workspace.tags"]
     );
+
     let nothing = proto::PutWorkspaceRequest { workspace: None };
     let refused = admin.workspaces.put_workspace(nothing).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);

@@ -68,10 +68,12 @@ async fn disconnected_client_consumes_no_approval() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let approved = backend.require_pending_id("w1", "delete_workspace").await;
     alice.approve(&approved).await;
+
     let mut client = database.connect().await;
     let holder = client.transaction().await.unwrap();
     let lock = "SELECT l.namespace FROM approval_authority.log_locks AS l FOR UPDATE";
     holder.execute(lock, &[]).await.unwrap();
+
     let operation = r#"{"workspaceId":"w1","action":"delete_workspace"}"#;
     let request = format!(
         "POST {REQUIRE} HTTP/1.1\r\nhost: x\r\n{}\r\n{JSON}\r\ncontent-length: {}\r\n\r\n{operation}",
@@ -81,9 +83,11 @@ async fn disconnected_client_consumes_no_approval() {
     let mut socket = TcpStream::connect(server.address).await.unwrap();
     socket.write_all(request.as_bytes()).await.unwrap();
     database.until_a_lock_is_waited_for().await;
+
     socket.shutdown().await.unwrap();
     assert_eq!(socket.read_to_end(&mut Vec::new()).await.unwrap(), 0, "no response");
     holder.rollback().await.unwrap();
+
     // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
     assert_eq!(alice.state(&approved).await, ApprovalState::Approved);
@@ -96,6 +100,7 @@ async fn only_calls_reach_the_services() {
     let token = credential();
     let stream = "/approvals.v1.ApprovalService/WatchApprovals";
     let twice = r#"{"workspaceId":"w1","workspace_id":"w2","action":"delete_workspace"}"#;
+
     for (path, arguments, status, code) in [
         (REQUIRE, &["-H", JSON, "-d", "{}"][..], 401, "unauthenticated"),
         (
@@ -139,6 +144,7 @@ async fn only_calls_reach_the_services() {
         let (found, body) = curl(&server, path, arguments).await;
         assert_eq!((found, &body["code"]), (status, &json!(code)), "{path} {arguments:?}: {body}");
     }
+
     let pending = alice.listed().await;
     assert_eq!(pending.len(), 0, "nothing was requested");
 }

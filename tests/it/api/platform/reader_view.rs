@@ -37,6 +37,7 @@ async fn eligibility_predicts_what_decide_does() {
     let sam = platform.user("sam", &[ACME]).await;
     let lena = platform.user("lena", &[&format!("{ACME}/team")]).await;
     let luis = platform.user("luis", &[&format!("{ACME}/team")]).await;
+
     for (user, action, expected, is_accepted) in [
         (&platform.backend, "delete_workspace", [NotAnApprover, NotAnApprover], false),
         (&sam, "delete_workspace", [RequestedForCaller, Allowed], false),

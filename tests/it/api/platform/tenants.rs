@@ -13,6 +13,7 @@ async fn each_group_grants_one_pair_of_tenant_and_subtree() {
     let platform = Platform::start("").await;
     let places = [&format!("{ACME}/team"), &format!("{GLOBEX}/w2"), &format!("{ACME}/*"), "*"];
     let mut lead = platform.user("lena", &places).await;
+
     for (namespace, workspace, is_allowed) in [
         (ACME, "w2", false),
         (ACME, "org", false),
@@ -28,12 +29,14 @@ async fn each_group_grants_one_pair_of_tenant_and_subtree() {
             "{namespace} {workspace}"
         );
     }
+
     let requested = WatchApprovalsRequest {
         namespace: ACME.into(),
         event_types: vec![EventType::Requested.into()],
         ..watch::from(WatchStart::Oldest)
     };
     assert_eq!(watch::events(&lead, requested, 1).await[0].workspace_id, "w1");
+
     let status =
         lead.approvals.get_status(proto::GetStatusRequest { namespace: ACME.into() }).await;
     let roles = status.unwrap().into_inner().roles;

@@ -226,6 +226,7 @@ async fn stop_ends_the_keys_of_budget_uses_after_the_clock_has_gone_back() {
 async fn forged_budget_uses_neither_prevent_nor_postdate_a_stop() {
     for time in ["'infinity'", "'-infinity'", "'200000-01-01'", "now() + interval '1 year'"] {
         let Fixture { database, alice, .. } = Fixture::new().await;
+
         let forge = format!(
             "INSERT INTO approval_authority.budget_uses (namespace, revision, id, workspace_id,
                 principal, budget, amount, use_time, end_time, request_hash, total_amount, total_calls)
@@ -234,7 +235,9 @@ async fn forged_budget_uses_neither_prevent_nor_postdate_a_stop() {
             FROM generate_series(1, 200) AS n"
         );
         database.execute(&forge).await;
+
         alice.stop("", "").await.unwrap();
+
         let current = "SELECT count(*) FROM approval_authority.stops
             WHERE stop_time BETWEEN now() - interval '1 hour' AND now()";
         assert_eq!(database.count(current).await, 1, "{time}");

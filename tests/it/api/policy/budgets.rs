@@ -78,7 +78,9 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     use_190(&backend).await;
     let pending = backend.require_pending(refund("w1", 15.0)).await.id;
     alice.deny(&backend.require_pending(refund("w1", 16.0)).await.id).await;
+
     database.move_clock("6 minutes").await;
+
     for (amount, expected) in
         [(15.0, Outcome::Pending), (16.0, Outcome::Denied), (17.0, Outcome::NotRequired)]
     {
@@ -86,10 +88,13 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
             RequireApprovalRequest { idempotency_key: amount.to_string(), ..refund("w1", amount) };
         assert_eq!(backend.ask(keyed).await.unwrap().outcome(), expected);
     }
+
     alice.approve(&pending).await;
     assert_eq!(outcome(&backend, 15.0).await, Outcome::Approved);
+
     let named = RequireApprovalRequest { approval_id: pending, ..refund("w1", 15.0) };
     assert_eq!(refusal(&backend.ask(named).await.unwrap_err()).1, "NOT_APPROVED");
+
     assert_eq!(database.count(USES).await, 11);
 }
 
@@ -153,6 +158,7 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
 "#;
     let Fixture { backend, .. } = Fixture::with_policy(&(policy() + credits)).await;
     use_190(&backend).await;
+
     for (context, quorum) in [
         (json!({ "euros": -50 }), Some(2)),
         (json!({ "euros": 1, "times": 1000 }), Some(2)),
@@ -174,6 +180,7 @@ async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_kil
     let other = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
     let servers = [doomed.caller("backend").await, other.caller("backend").await];
     let near_the_end = Notify::new();
+
     // Each asks until it is held, and repeats a call without a response at the other server.
     let callers = join_all((0..64).map(async |caller| {
         let mut allowed = 0;
@@ -194,10 +201,12 @@ async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_kil
             }
         }
     }));
+
     let kill = async {
         near_the_end.notified().await;
         doomed.child.kill().await.unwrap();
     };
+
     let (allowed, ()) = tokio::join!(callers, kill);
     assert_eq!((allowed.iter().sum::<i64>(), database.count(USES).await), (285, 285), "200 / 0.7");
 }
@@ -222,8 +231,10 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
     let Fixture { database, backend, .. } =
         Fixture::with_policy(&policy().set("actions.refund.cases.0.budget.window", "7d")).await;
     use_190(&backend).await;
+
     let thief = crate::database::connect(&database.url).await;
     thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.unwrap_err();
+
     let cut = async |after| {
         database.move_clock(after).await;
         let store = database.store();
@@ -231,9 +242,11 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
         let events = store.prune_log(&Namespace::default_namespace(), day).await.unwrap();
         (events, database.count(USES).await)
     };
+
     assert_eq!(cut("3 days").await, (10, 10));
     assert_eq!(outcome(&backend, 10.0).await, Outcome::NotRequired);
     assert_eq!(cut("8 days").await, (1, 1));
+
     let samples = "SELECT count(*) FROM approval_authority.budget_uses WHERE namespace = '*'";
     assert!(database.count(samples).await > 0);
 }
@@ -262,6 +275,7 @@ fn each_budget_error_is_reported() {
         budget = { name = 'small refunds', max_calls = 1, window = '1h' }
         [actions.refund]
 ";
+
     for (right, wrong, problem) in [
         ("allow = true", "approvals_required = 1", "budget requires allow = true"),
         ("small refunds", "", "name must have"),

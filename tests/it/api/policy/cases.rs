@@ -88,15 +88,18 @@ async fn first_matching_case_sets_the_terms() {
 async fn small_refund_with_undeclared_fields_is_held() {
     let policy = format!("{}{REFUND}", policy_text());
     let Fixture { server, backend, .. } = Fixture::with_policy(&policy).await;
+
     let ask = async |more: &str| {
         let amount = ("amount", Kind::NumberValue(5.0));
         let more = (more, Kind::NumberValue(5000.0));
         let currency = ("currency", Kind::StringValue("EUR".to_owned()));
         backend.ask(refund_of("test", [amount, currency, more])).await.unwrap().outcome()
     };
+
     for name in ["amount_each", "Amount", "order"] {
         assert_eq!(ask(name).await, Outcome::Pending, "{name}");
     }
+
     let others = policy.add_key("actions.refund.cases.0.extra_fields", inline("['order']"));
     server.reload(&others, &tokens_text()).await;
     assert_eq!(ask("order").await, Outcome::NotRequired);
@@ -126,6 +129,7 @@ async fn another_policy_is_compared_with_past_requests() {
     let Fixture { server: process, backend, .. } = Fixture::spawn().await;
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "org_token_mint").await;
+
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
@@ -139,11 +143,13 @@ async fn another_policy_is_compared_with_past_requests() {
 "#;
     let new = write("new.toml", new);
     let token = write("token", "viewer-token-for-tests");
+
     let mut command = approvalctl();
     command.args(["policy", "compare"]).arg(new).arg("--token-file").arg(token);
     command.args(["--server", &process.address.to_string(), "--since", "1h"]);
     let output = command.output().await.unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("1 approval   3 approvals"), "{text}");
     assert!(text.contains("2 approvals  refused: the policy does not list the action"), "{text}");
@@ -159,6 +165,7 @@ async fn an_approver_counts_for_every_group_that_they_have_shown() {
     };
     let tokens = [tokens_text(), token("dana", "finance"), token("dana", "security")];
     let tokens = tokens.join("\n") + "\n" + &token("erin", "security");
+
     let Fixture { server, .. } = Fixture::start_with(|server| server.tokens(&tokens)).await;
     let groups = r#"
         [actions.refund]
@@ -166,7 +173,9 @@ async fn an_approver_counts_for_every_group_that_they_have_shown() {
         approvers_from = ["tokens:finance", "tokens:security"]
 "#;
     server.reload(&(policy_text() + groups), &tokens).await;
+
     let held = server.caller("backend").await.require_pending_id("w1", "refund").await;
+
     for (token, state) in [
         ("dana-in-finance-for-tests", ApprovalState::Pending),
         ("dana-in-security-for-tests", ApprovalState::Pending),

@@ -83,20 +83,24 @@ async fn background_jobs_of_two_servers_write_each_event_once() {
     const EXPIRING_APPROVALS: usize = 300;
     let Fixture { database, backend, .. } = Fixture::new().await;
     let other = ServerBuilder::new(&database.url).start().await;
+
     let asking = (0..EXPIRING_APPROVALS).map(|number| {
         let backend = backend.clone();
         async move { backend.require(&format!("w{number}"), "delete_workspace").await }
     });
     futures_util::future::join_all(asking).await;
+
     database.move_clock("25 hours").await;
     let viewer = other.caller("viewer").await;
     let lapsed = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS).await;
     assert!(lapsed.iter().all(|event| approval(event).version == 2));
+
     // A second event of the earlier approvals would be in the log by the time this one expires.
     let last = backend.require_pending_id("w1", "secret_write").await;
     database.move_clock("50 hours").await;
     let all = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS + 1).await;
     assert_eq!(approval(&all[EXPIRING_APPROVALS]).id, last);
+
     let recorded = "SELECT count(*) FROM approval_authority.events";
     assert_eq!(
         database.count(recorded).await,
@@ -110,16 +114,21 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
     let Fixture { database, backend, admin, .. } = Fixture::new().await;
     put_tree(&admin, &["root", "area", "team", "leaf"]).await;
     let asked = backend.require("leaf", "delete_workspace").await;
+
     let climbed = |count| {
         let admin = admin.clone();
         async move { events(&admin, of_type(EventType::Escalated), count).await }
     };
+
     assert_eq!(climbed(1).await[0].workspace_id, "team", "the parent is told at once");
+
     database.move_clock("61 minutes").await;
     assert_eq!(climbed(2).await[1].workspace_id, "area");
+
     database.move_clock("241 minutes").await;
     let recorded = climbed(3).await;
     assert_eq!(recorded[2].workspace_id, "root");
+
     let before = asked.approval.unwrap();
     for (event, version) in recorded.iter().zip(2..) {
         let after = approval(event);
@@ -128,6 +137,7 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
         assert_eq!(after.expire_time, before.expire_time, "no deadline moves");
         assert_eq!(event.actor, "");
     }
+
     let area_only = WatchApprovalsRequest {
         workspace_ids: vec!["area".to_owned()],
         ..of_type(EventType::Escalated)

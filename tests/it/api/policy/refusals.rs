@@ -92,11 +92,13 @@ async fn max_pending_counts_each_listed_action_and_all_unlisted_ones_together() 
 #[tokio::test]
 async fn max_pending_also_counts_concurrent_calls() {
     let backend = backend_with_limit().await;
+
     let calls = mixed_calls().into_iter().map(async |call| {
         let kind = if call.action == "secret_write" { "listed" } else { "unlisted" };
         format!("{kind} {}", outcome(&backend, call).await)
     });
     let mut outcomes = join_all(calls).await;
+
     outcomes.sort();
     let expected = [
         "listed OUTCOME_PENDING",

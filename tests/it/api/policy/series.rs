@@ -147,14 +147,18 @@ async fn run_on_a_budget_voids_only_verdicts_from_before_the_request_was_stale()
     {
         approver.approve(id).await;
     }
+
     series.expect(100, Outcome::NotRequired).await;
+
     assert_eq!(series.get(&approved).await.state(), ApprovalState::Revoked);
     let shown = series.get(&pending).await;
     assert!(shown.verdicts.is_empty() && shown.stale_time().is_some(), "{shown:?}");
+
     for (approver, version) in [(&series.alice, 101), (&series.bob, 102)] {
         approve_as_shown(approver, &shown).await.expect("only a budget was used since");
         series.expect(version, Outcome::NotRequired).await;
     }
+
     series.expect(41, Outcome::Approved).await;
 }
 
@@ -185,11 +189,14 @@ async fn new_request_continues_one_that_closed_within_a_day() {
     let expired = series.request(40).await;
     let withdrawn = series.request(41).await;
     let forgotten = series.request(39).await;
+
     series.backend.withdraw(&forgotten.id).await.unwrap();
     series.database.move_clock("2 hours").await;
     series.backend.withdraw(&withdrawn.id).await.unwrap();
     series.database.move_clock("25 hours").await;
+
     series.run(42).await;
+
     for (version, first) in [(39, None), (40, expired.create_time), (41, withdrawn.create_time)] {
         let again = series.request(version).await;
         let status = again.series.unwrap();
@@ -288,6 +295,7 @@ async fn prompt_from_before_the_warning_cannot_approve() {
     let series = Series::with("").await;
     let older = series.request(41).await;
     let bob = Person::of("bob", series.server.address);
+
     for (is_outdated, exit) in [(true, 6), (false, 0)] {
         let mut terminal = bob.types(&["approve", &older.id]);
         terminal.shows("[y/N]").await;
@@ -296,6 +304,7 @@ async fn prompt_from_before_the_warning_cannot_approve() {
             let by_hash = ["approve", &older.id, "--request-hash", &older.request_hash];
             assert_eq!(bob.runs(&by_hash).await.code, Some(6));
         }
+
         terminal.types("y\n");
         let (code, screen) = terminal.ends().await;
         assert_eq!((code, screen.contains(WARNING)), (Some(exit), !is_outdated), "{screen}");
@@ -363,17 +372,22 @@ async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_run
     let policy = policy_text() + &recipe(HEADING) + &more;
     let other = ServerBuilder::new(&series.database.url).policy(&policy).start().await;
     let backends = [series.backend.clone(), other.caller("backend").await];
+
     let count = async |version: fn(usize) -> usize, outcome| {
         let calls = (0..CALLS).map(|n| backends[n % 2].ask(deploy("api", version(n))));
         let answers = join_all(calls).await.into_iter().map(|answer| answer.unwrap());
         answers.filter(|answer| answer.outcome() == outcome).collect::<Vec<_>>()
     };
+
     let requests = count(|n| n, Outcome::Pending).await;
     assert_eq!(requests.len(), CALLS);
+
     for request in &requests {
         series.alice.approve(&id(request)).await;
     }
+
     assert_eq!(count(|n| n, Outcome::Approved).await.len(), 1);
+
     assert_eq!(count(|_| 1000, Outcome::NotRequired).await.len(), CALLS);
     assert_eq!(count(|n| 1000 + n % 64, Outcome::NotRequired).await.len(), 200 - CALLS);
 }

@@ -105,10 +105,12 @@ principals = ["corp:alice", "corp:bob"]
 workspaces = ["*"]
 actions = ["*"]
 "#;
+
     let (code, printed, _) = check_text(two).await;
     assert_snapshot!("check_impossible_quorum", printed.lines().last().unwrap());
     assert!(printed.contains("must approve"), "{printed}");
     assert_eq!(code, Some(0));
+
     let (_, printed, _) =
         check_text(two.must_replace("corp:bob", "corp:bob\", \"corp:carol")).await;
     assert!(!printed.contains("must approve"), "{printed}");

@@ -121,7 +121,9 @@ paths:
   /orders/{id}/cancel:
     get: *cancel
 ";
+
     let drafted = draft_of_file(yaml).await;
+
     let held = title_of(&policy(&drafted), "GET", "/v1/orders/7/cancel");
     assert_eq!(held.as_deref(), Some("GET /v1/orders/7/cancel on api"));
     assert_eq!(drafted.err, "Drafted the backend api in observe mode: 5 held, 2 allowed.\n");
@@ -139,6 +141,7 @@ async fn failure_prints_one_error_and_no_partial_draft() {
         (draft(&["--mcp", "--", "true"]).await, "exited before it answered"),
     ] {
         assert_eq!((failed.code, failed.out.as_str()), (Some(1), ""), "{failed:?}");
+
         let is_one_line = !failed.err.trim_end().contains(char::is_control);
         assert!(
             failed.err.contains(why) && is_one_line && !failed.err.contains("s3cret"),

@@ -71,11 +71,13 @@ async fn a_request_is_explained_without_a_server() {
         assert_eq!(code, Some(0), "{text}");
         assert!(text.starts_with(expected), "{arguments:?}: {text}");
     }
+
     let of_action = ["--action", "delete_workspace", "--workspace", "w1"];
     let (code, text) = explain(&of_action).await;
     assert_eq!(code, Some(0), "{text}");
     assert!(text.starts_with("hold: "), "{text}");
     assert_snapshot!("explain_action", text);
+
     let (code, text) = explain(&["POST", "/", "--body", "@missing"]).await;
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot read missing"), "{text}");
@@ -94,6 +96,7 @@ request = "POST /refunds/{workspace_id}"
 action = "refund"
 context = { amount = "body:/amount" }
 "#;
+
     for (body, lines) in [
         (
             r#"{"amount": 10}"#,
@@ -115,6 +118,7 @@ context = { amount = "body:/amount" }
         let json = ["--header", "Content-Type: application/json", "--body", body];
         let arguments = [&["POST", "/refunds/w1"][..], &json].concat();
         let (code, text) = explain_under(policy, &arguments).await;
+
         assert_eq!(code, Some(0), "{text}");
         assert!(text.starts_with(lines[0]) && text.contains(lines[1]), "{body}: {text}");
     }
@@ -134,6 +138,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         on_behalf_of = "nobody"
 "#;
     let with_key = no_key.add_key("proxy.redaction_key_file", "key");
+
     for (policy, more, code, words) in [
         (&hiding, no_key, 1, "set proxy.redaction_key_file"),
         (&plain, no_key, 0, "warning: proxy.redaction_key_file is not set"),
@@ -147,10 +152,12 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
             file = "tokens.toml"
 "#;
         std::fs::write(&config, format!("{files}{more}")).unwrap();
+
         let output =
             approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
         let output = output.unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+
         assert_eq!(output.status.code(), Some(code), "{text}");
         assert!(text.contains(words), "{text}");
         assert!(!(more.contains("redaction_key_file") && text.contains("warning")), "{text}");
@@ -189,6 +196,7 @@ action = "delete_workspace"
 request = "PATCH /{rest...}"
 allow = true
 "#;
+
     let check = async |policy: &str| {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, policy).unwrap();
@@ -197,11 +205,13 @@ allow = true
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
+
     let text = check(policy).await;
     let row = text.lines().skip_while(|line| !line.starts_with("GATED ROUTE")).nth(1).expect(&text);
     let cells: Vec<&str> = row.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect();
     let opener = "PATCH /repos/{workspace_id}";
     assert_eq!(cells, ["DELETE /repos/{workspace_id}", "PATCH /{rest...}", opener]);
+
     let with_route = format!(
         r#"
         {policy}
@@ -225,6 +235,7 @@ async fn backend_option_selects_the_routes() {
         request = "DELETE /{page}"
         allow = true
 "#;
+
     for (option, code, expected) in [
         (&["--backend", "git"][..], 0, r#""backend":"git""#),
         (&["--backend", "wiki"], 0, "allow: "),

@@ -60,6 +60,7 @@ async fn waiting_bytes_are_refused_and_stay_unread() {
     let query = "SELECT 1";
     let (open_pipe, writer) = pipe(query);
     let inputs = [open_pipe, closed(pipe(query)), closed(socket(query)), file(query)];
+
     for input in inputs.iter().chain([&File::open("/dev/zero").unwrap()]) {
         let ran = run_with(job(fake.address, GATED, &["echo"]), input.try_clone().unwrap()).await;
         assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{input:?}: {ran:?}");
@@ -68,6 +69,7 @@ async fn waiting_bytes_are_refused_and_stay_unread() {
         }
         assert!(ran.err.find("</dev/null") < ran.err.find("--stdin"), "{ran:?}");
     }
+
     assert!(fake.keys().is_empty());
     drop(writer);
     for input in inputs {

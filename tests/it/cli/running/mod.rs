@@ -124,11 +124,14 @@ async fn exit_code_and_result_say_how_the_command_ended() {
 async fn request_and_result_stay_in_the_namespace() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let in_acme = [GATED, &["--namespace", "acme"][..]].concat();
+
     let newest_in_acme = async || {
         let request = ListApprovalsRequest { namespace: "acme".to_owned(), ..Default::default() };
         alice.list(request).await.unwrap().approvals.remove(0)
     };
+
     assert_exit(server.address, &in_acme, 3).await;
+
     let decision = DecideRequest {
         namespace: "acme".to_owned(),
         approval_id: newest_in_acme().await.id,
@@ -136,6 +139,7 @@ async fn request_and_result_stay_in_the_namespace() {
         ..Default::default()
     };
     alice.approvals.clone().decide(decision).await.unwrap();
+
     assert_exit(server.address, GATED, 3).await;
     assert_exit(server.address, &in_acme, 0).await;
     assert_eq!(newest_in_acme().await.result(), OperationResult::Succeeded);
@@ -178,6 +182,7 @@ async fn usage_errors_are_found_before_anybody_is_asked() {
     let with_program = |program| job(fake.address, GATED, &[program]);
     let mut not_utf8 = with_program("echo");
     not_utf8.arg(OsStr::from_bytes(b"\xff"));
+
     for (command, message) in [
         (with_program("no-such-program"), "missing or not executable"),
         (with_program("/etc/passwd"), "missing or not executable"),
@@ -197,6 +202,7 @@ async fn usage_errors_are_found_before_anybody_is_asked() {
         assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{message}: {ran:?}");
         assert!(ran.err.contains(message), "{message}: {ran:?}");
     }
+
     assert!(fake.keys().is_empty());
 }
 
@@ -252,12 +258,14 @@ async fn signals_are_forwarded_to_a_separate_process_group() {
     );
     let mut job = Terminal::start(job(server.address, UNGATED, &["sh", "-c", &script]));
     job.shows("ready").await;
+
     for signal in
         [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2]
     {
         job.signal(signal);
         job.shows(&format!("got {signal}")).await;
     }
+
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert!(code.is_none() && screen.contains("(SIGTERM)"), "{code:?}: {screen}");
@@ -272,11 +280,13 @@ async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
     let mut job = Terminal::start(command);
     job.types("yes\n");
     job.shows("ready").await;
+
     // Delays any copy of the signal, which could otherwise merge with the original.
     job.signal(Signal::SIGSTOP);
     job.types("\x03");
     job.shows("interrupted").await;
     job.signal(Signal::SIGCONT);
+
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert_eq!((code, screen.matches("interrupted").count()), (None, 1), "{screen}");
@@ -302,6 +312,7 @@ async fn ctrl_c_ends_the_calling_script_however_the_command_exits() {
 async fn cancelled_command_has_an_unknown_result_even_after_exit_code_0() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let script = format!("trap 'exit 0' HUP QUIT TERM USR1 USR2; {IDLE}");
+
     for (signal, expected, result) in [
         (Signal::SIGHUP, 9, OperationResult::Unknown),
         (Signal::SIGQUIT, 9, OperationResult::Unknown),
@@ -313,6 +324,7 @@ async fn cancelled_command_has_an_unknown_result_even_after_exit_code_0() {
         job.shows("waiting: ").await;
         alice.approve(&alice.newest().await.id).await;
         job.shows("ready\r\n").await;
+
         job.signal(signal);
         let (code, screen) = job.ends().await;
         assert_eq!((code, alice.newest().await.result()), (Some(expected), result), "{screen}");

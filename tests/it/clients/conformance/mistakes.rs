@@ -83,6 +83,7 @@ fn mistakes() -> Mistakes {
 #[tokio::test]
 async fn secret_in_place_of_a_path_is_not_printed() {
     let url = "https://127.0.0.1:1";
+
     for PathCase { name, setting, path, says } in mistakes().paths {
         let mut command = bare(&["status", "--server", url]);
         let builder = if setting == "token_file" {
@@ -92,6 +93,7 @@ async fn secret_in_place_of_a_path_is_not_printed() {
             command.args([format!("--cert={path}"), format!("--key={path}")]);
             Gate::builder(url).identity_files(&path, &path)
         };
+
         let error = builder.connect().await.expect_err(&name);
         for printed in [format!("{error:?}"), run(command).await.err] {
             assert!(printed.contains(&says) && !printed.contains(SECRET), "{name}: {printed}");
@@ -121,6 +123,7 @@ async fn no_command_prints_or_stores_a_token_in_place_of_a_path() {
     std::fs::write(home.path().join("headers"), "Authorization: Bearer backend\n").unwrap();
     let proxy = "proxy --backend api --to http://127.0.0.1:1 --user agent-7 \
                  --backend-headers headers --client-token-file";
+
     for (typed, says) in [
         ("hook install claude --workspace w1".to_owned(), "APPROVAL_AUTHORITY_TOKEN to"),
         ("status --help".to_owned(), "APPROVAL_AUTHORITY_TOKEN_FILE"),
@@ -133,6 +136,7 @@ async fn no_command_prints_or_stores_a_token_in_place_of_a_path() {
         let printed = ran.out + &ran.err;
         assert!(printed.contains(says) && !printed.contains(SECRET), "{typed}: {printed}");
     }
+
     assert!(!home.path().join(".claude").exists());
 }
 
@@ -142,6 +146,7 @@ async fn error_names_what_is_wrong_with_the_operation() {
     let Fixture { server, .. } = strict_server().await;
     let real = gate_of("stranger", &[server.address], |gate| gate).await;
     let fake = FakeGate::default().gate();
+
     // The compiler rejects the other cases.
     for case in operations.iter().filter(|case| case.operation.values().all(Value::is_string)) {
         let field =
@@ -149,6 +154,7 @@ async fn error_names_what_is_wrong_with_the_operation() {
         let user = User::named(field("on_behalf_of"));
         let operation = Operation::new(field("workspace_id"), field("action"), user);
         let operation = operation.namespace(field("namespace"));
+
         // The fake has no policy.
         let gates = if case.gate == "refused" { vec![&real] } else { vec![&real, &fake] };
         for gate in gates {

@@ -54,6 +54,7 @@ pub(super) fn describe_outcome(
 async fn gate_passes_every_case() {
     let gates = cases::<Gates>("gate.json");
     let endpoints = Endpoints::open().await;
+
     join_all(gates.cases.iter().map(async |case| {
         let servers: Vec<_> = case.endpoints.iter().map(|name| endpoints.address(name)).collect();
         let deadline = Duration::from_secs(case.deadline.unwrap_or(gates.deadline));
@@ -67,6 +68,7 @@ async fn gate_passes_every_case() {
             if case.own_key {
                 require = require.idempotency_key(&key);
             }
+
             let outcome = require.await;
             if let (Ok(permit), Some(replayed)) = (&outcome, &case.replayed) {
                 assert_eq!(permit.replayed(), replayed[attempt], "{}", case.name);
@@ -76,6 +78,7 @@ async fn gate_passes_every_case() {
                 assert_eq!(pending.blocked_reason, case.blocked_reason, "{}", case.name);
             }
             let (kind, reason, seconds) = describe_outcome(outcome);
+
             assert_eq!(kind, case.gate, "{}: {reason}", case.name);
             assert_eq!(seconds, case.retry_after, "{}", case.name);
             let expected = case.reason.as_ref().unwrap_or(&reason);

@@ -64,10 +64,12 @@ async fn rust_subscriptions_leave_nothing_behind() {
         let program = end_subscriptions(serde_json::from_str(&servers).unwrap());
         return timeout(Duration::from_secs(200), program).await.expect("all have ended");
     }
+
     let Fixture { server, .. } = Fixture::new().await;
     let endpoints = Endpoints::open().await;
     let mut servers = HashMap::from(Endpoints::NAMES.map(|name| (name, endpoints.address(name))));
     servers.insert("authority", server.address);
+
     // The test runs again in its own process, where every new socket and thread is the client's.
     let child = Command::new(env::current_exe().unwrap())
         .args(["rust_subscriptions_leave_nothing_behind", "--ignored"])
@@ -76,6 +78,7 @@ async fn rust_subscriptions_leave_nothing_behind() {
         .output()
         .await
         .unwrap();
+
     let printed = String::from_utf8_lossy(&child.stdout);
     assert!(child.status.success() && printed.contains("1 passed"), "{printed}");
 }

@@ -29,6 +29,7 @@ async fn refused_operations_are_held_with_their_reason() {
     let policy = policy.set("defaults.max_pending", 1);
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     pending(gate(server.address).await.require(operation("w1")).await);
+
     for (subject, asked, reason) in [
         ("stranger", operation("w1"), "ROLE_MISSING"),
         ("viewer", operation("w1"), "ROLE_MISSING"),
@@ -39,6 +40,7 @@ async fn refused_operations_are_held_with_their_reason() {
         assert!(matches!(error, Error::Refused(_)), "{error:?}");
         assert_eq!(error.reason(), reason);
     }
+
     let error = error_of(server.address, "nobody", operation("w1")).await;
     assert!(matches!(error, Error::Unauthenticated(_)), "{error:?}");
 }

@@ -159,6 +159,7 @@ async fn layer_holds_requests_wherever_axum_mounts_it() {
     let layer = GateLayer::new(nowhere().await, refuse_with_path);
     let handler = || axum::routing::delete(|| ready("executed"));
     let routes = |path| Router::new().route(path, handler());
+
     for (router, seen_path) in [
         (routes("/api/w1").layer(layer.clone()), "/api/w1"),
         (routes("/api/w1").route_layer(layer.clone()), "/api/w1"),
@@ -182,6 +183,7 @@ async fn handlers_finish_without_their_client_and_a_permit_works_once() {
         Ok(approved_response(request))
     })
     .await;
+
     let (sender, mut taken) = mpsc::unbounded_channel();
     let handler = service_fn(move |request: Request<String>| {
         let permit = request.extensions().get::<RequestPermit>().unwrap();
@@ -190,12 +192,14 @@ async fn handlers_finish_without_their_client_and_a_permit_works_once() {
         ready(Ok::<_, Infallible>(Response::new(String::new())))
     });
     let mut gated = GateLayer::new(gate(fake.address).await, write_secret).layer(handler);
+
     // Servers drop the future when the client disconnects.
     tokio::select! {
         biased;
         () = asked.notified() => {}
         response = gated.call(Request::default()) => panic!("too early: {response:?}"),
     }
+
     let taken = timeout(Duration::from_secs(30), taken.recv()).await.expect("the handler runs");
     assert_eq!(taken, Some([true, false]));
 }
@@ -204,6 +208,7 @@ async fn handlers_finish_without_their_client_and_a_permit_works_once() {
 async fn refusal_is_403_and_outage_is_503() {
     let refused = ["refused", "STOPPED", "the approval authority refused the call"];
     let unavailable = ["unavailable", "UNAVAILABLE", "the approval authority is unavailable"];
+
     for (code, reason, status, body) in [
         (Code::FailedPrecondition, "STOPPED", 403, refused),
         (Code::Internal, "INTERNAL", 503, unavailable),
@@ -215,6 +220,7 @@ async fn refusal_is_403_and_outage_is_503() {
         let fake = Fake::new(move |_| Err(error.clone())).await;
         let layer = GateLayer::new(gate(fake.address).await, write_secret);
         let router = Router::new().fallback(|| ready("executed")).layer(layer);
+
         let (actual, json) = delete(&serve(router).await).await;
         assert_eq!(actual.as_u16(), status);
         assert_eq!(
@@ -234,12 +240,14 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
         Err(tonic::Status::unavailable("try again"))
     })
     .await;
+
     let (sender, mut executed) = mpsc::unbounded_channel();
     let handler = service_fn(move |_: Request<String>| {
         sender.send(()).unwrap();
         ready(Ok::<_, Infallible>(Response::new(String::new())))
     });
     let mut gated = GateLayer::new(gate(fake.address).await, write_secret).layer(handler);
+
     let never_polled = gated.call(Request::default());
     tokio::select! {
         biased;
@@ -247,6 +255,7 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
         response = gated.call(Request::default()) => panic!("too early: {response:?}"),
     }
     drop((never_polled, gated));
+
     // The channel closes when the layer's tasks have dropped their handlers.
     assert_eq!(executed.recv().await, None);
     assert_eq!(fake.keys().len(), 1);

@@ -65,8 +65,10 @@ async fn a_replaced_token_is_tried_at_once() {
         Ok(approved_response(asked))
     })
     .await;
+
     let gate = to(&[fake.address], &token).connect().await.unwrap();
     let_through(gate.require(operation("w1")).await);
+
     let keys = fake.keys();
     assert!(keys.len() == 2 && keys[0] == keys[1], "{keys:?}");
 }

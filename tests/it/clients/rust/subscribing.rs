@@ -104,18 +104,22 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
         backend.require(workspace, "delete_workspace").await;
         cursors.push(event(&mut subscription).await.1);
     }
+
     let ended = async |request: WatchApprovalsRequest| {
         let ended = timeout(TEST_TIMEOUT, async { gate.subscribe(request).next().await }).await;
         ended.unwrap().unwrap_err()
     };
+
     assert!(matches!(ended(after("no cursor")).await, SubscriptionError::CursorInvalid));
     let both = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..after(&cursors[0]) };
     assert!(matches!(ended(both).await, SubscriptionError::Refused(_)));
+
     let client = database.connect().await;
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";
     client.batch_execute(cut).await.unwrap();
     assert!(matches!(ended(after(&cursors[0])).await, SubscriptionError::CursorExpired));
+
     let new_epoch = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
     client.batch_execute(new_epoch).await.unwrap();
     assert!(matches!(ended(after(&cursors[2])).await, SubscriptionError::HistoryChanged));
@@ -157,9 +161,11 @@ async fn a_restarted_snapshot_is_marked() {
     let (message, _) = subscription.next().await.unwrap();
     let Message::PendingApproval(first) = message else { panic!("{message:?}") };
     assert_eq!(subscription.snapshot_count(), 1);
+
     alice.deny(&first.id).await;
     relay.narrow_to(usize::MAX);
     relay.cut();
+
     let mut anew = Vec::new();
     loop {
         let next = timeout(TEST_TIMEOUT, subscription.next()).await.unwrap();

@@ -173,17 +173,21 @@ async fn new_history_ends_sessions_and_invitations() {
     let site = PasskeyInbox::new().await;
     let _phone = site.phone_of("maria").await;
     site.invite("noor").await;
+
     let restored = site.database.restore_dump().await;
     let mut migrate = program();
     migrate.env("APPROVAL_AUTHORITY_DATABASE__URL", &restored.owner_url);
     migrate.args(["migrate", "--new-history", "--config"]);
     let output = migrate.arg(site.process.file("approval-authority.toml")).output().await;
+
     let printed = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(printed.contains("passkeys:maria: approver"), "{printed}");
+
     assert_eq!(restored.count("SELECT count(*) FROM approval_authority.sessions").await, 0);
     let key =
         async |database: &Database| database.store().logins().challenge_key().await.unwrap().0;
     assert_ne!(key(&restored).await, key(&site.database).await);
+
     let listed = site.run_as(&restored.owner_url, &["passkeys", "list"]).await.stdout;
     let listed = String::from_utf8_lossy(&listed);
     assert!(listed.contains("maria") && !listed.contains("noor"), "{listed}");

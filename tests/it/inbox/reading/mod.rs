@@ -110,6 +110,7 @@ async fn group_shows_its_first_commands() {
     for command in ["one", "two", "<b>three", "four"] {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;
     }
+
     let page = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
     check(
         &page,
@@ -143,13 +144,16 @@ async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     );
     let others = others.await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
+
     let page = alice.read("/").await;
     let group = "101 requests from <bdi>backend</bdi>";
     check(&page, &["101 requests to review", group, "oldest", "Unlike the rest"], &["<bdi>w1"]);
+
     let (_, link) = page.split_once("<a href=\"/?action").unwrap();
     let (link, _) = link.split_once('"').unwrap();
     let page = alice.read(&format!("/?action{}", link.replace("&#38;", "&"))).await;
     check(&page, &["Delete workspace <bdi>oldest", "Delete workspace <bdi>w"], &[]);
+
     let selected =
         |ids: &[String]| format!("/review?approval={oldest}&approval={}", ids.join("&approval="));
     let page = alice.read(&selected(&others[..20])).await;

@@ -20,21 +20,26 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
+
     let held = site.request("w1", "delete_workspace").await;
     let page = format!("/approvals/{held}");
     let link = ["Download the receipt"];
     let bob = site.process.caller("bob").await;
     let denied = bob.deny(&site.request("w1", "secret_write").await).await.id;
+
     let carol = Reader::new(&site, "carol", &[]).await;
     check(&carol.read(&format!("/approvals/{denied}")).await, &link, &[]);
     check(&carol.read(&page).await, &["Approve once"], &link);
+
     site.database.move_clock("2 hours").await;
     let escalated =
         "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
     site.database.until_count(escalated, 1..).await;
+
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     bob.deny(&held).await;
     check(&alice.read(&page).await, &link, &[]);
+
     let carol = Reader::new(&site, "carol", &[]).await;
     check(&carol.read(&page).await, &["Delete workspace <bdi>w1</bdi>"], &link);
     let receipt = carol.client.get(site.url(&format!("{page}/receipt")));
@@ -89,6 +94,7 @@ async fn requester_who_sees_only_their_own_requests_gets_no_receipt() {
     let token = site.provider.api_token(json!({ "sub": "carol" }));
     let requester = crate::harness::Caller::with_token(site.process.address, &token).await;
     let carol = Reader::new(&site, "carol", &[]).await;
+
     for (workspace, has_receipt) in [("own", true), ("other", false)] {
         let held = requester.require_pending_id(workspace, "delete_workspace").await;
         site.process.caller("bob").await.deny(&held).await;

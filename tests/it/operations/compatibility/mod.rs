@@ -158,8 +158,10 @@ async fn earlier_decisions_still_apply() {
 #[tokio::test]
 async fn policy_decides_as_before() {
     let refund = |amount: u32| json!({"amount": amount, "currency": "EUR"});
+
     for fixture in Fixture::all() {
         let upgraded = fixture.upgrade().await;
+
         for (action, context, code, quorum) in [
             ("refund", refund(5), ALLOWED, None),
             ("refund", refund(2001), HELD, Some(1)),
@@ -174,6 +176,7 @@ async fn policy_decides_as_before() {
             let outcome = (output.code, response["approval"]["approvalsRequired"].as_u64());
             assert_eq!(outcome, (code, quorum), "{action} {context}: {output:?}");
         }
+
         for (method, uri, outcome) in [
             ("GET", "/orgs", "200"),
             ("DELETE", "/workspaces/w1", "403 pending_approval"),

@@ -13,8 +13,10 @@ fn listed_files_exist_and_have_about_the_listed_size() {
         let path = link.split([')', '#']).next().unwrap();
         assert!(root().join(path).is_file(), "{PAGE} links to {path}, which is gone");
     }
+
     let rows: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| [`")).collect();
     assert!(rows.len() >= 30, "{rows:?}");
+
     let mut total = 0;
     for row in rows {
         let (path, _) = row.split_once('`').unwrap();
@@ -23,6 +25,7 @@ fn listed_files_exist_and_have_about_the_listed_size() {
         assert!(listed.abs_diff(actual) <= 20 + listed / 4, "{path} has {actual} lines: {PAGE}");
         total += listed;
     }
+
     let (_, stated) = page.split_once("add up to about ").unwrap();
     let stated: usize = stated.split(' ').next().unwrap().replace(',', "").parse().unwrap();
     assert!(stated.abs_diff(total) <= 100, "the rows of {PAGE} add up to {total}");
@@ -38,9 +41,11 @@ fn only_one_line_approves_and_only_one_consumes() {
         Some((name, text.split("#[cfg(test)]\nmod tests {").next()?.to_owned()))
     });
     let sources: Vec<(String, String)> = sources.collect();
+
     for (state, file) in [("Approved", "transition/verdict.rs"), ("Consumed", "gate/mod.rs")] {
         assert!(read(PAGE).contains(&format!("status.state = State::{state};")));
         let assignments = [format!("state = State::{state}"), format!("state: State::{state}")];
+
         let mut found = Vec::new();
         for (name, text) in &sources {
             let lines = text.lines().filter(|line| assignments.iter().any(|it| line.contains(it)));

@@ -14,11 +14,13 @@ mod tutorials;
 #[test]
 fn state_diagram_has_exactly_the_allowed_transitions() {
     let diagram = section("States");
+
     for before in State::ALL.iter().copied().map(Some).chain([None]) {
         for after in State::ALL {
             let arrow = format!("{} --> {}: ", before.map_or("[*]", State::as_str), after.as_str());
             let labels = diagram.lines().filter_map(|line| line.trim().strip_prefix(&arrow));
             let drawn: Vec<&str> = labels.flat_map(|label| label.split([',', ' '])).collect();
+
             for kind in EventKind::ALL {
                 assert_eq!(
                     drawn.contains(&kind.as_str()),

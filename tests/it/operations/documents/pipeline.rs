@@ -274,6 +274,7 @@ async fn summary_of_a_long_plan_has_deletions_imports_moves_and_outputs() {
     let mut pipeline = Pipeline::new(CONFIGURATION).await;
     let applied = run(pipeline.shell("tofu init && tofu apply -auto-approve")).await;
     assert_eq!(applied.code, Some(0), "{applied:?}");
+
     pipeline.configure(
         r#"resource "terraform_data" "database" {
           lifecycle { create_before_destroy = true }
@@ -291,7 +292,9 @@ async fn summary_of_a_long_plan_has_deletions_imports_moves_and_outputs() {
         output "id" { value = 1 }"#,
     );
     pipeline.use_job_for_long_plans();
+
     pipeline.exits_with(3).await;
+
     let request = pipeline.newest().await;
     let expected = [
         "terraform_data.app: delete",

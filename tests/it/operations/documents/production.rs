@@ -66,18 +66,21 @@ async fn two_server_deployment_guide_works() {
     let mut blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let place = blocks.next().expect("the place of the database");
     assert!(place.starts_with("export PGHOST="), "{place}");
+
     let mut script = blocks.collect::<String>();
     script += &restore(&script);
     // The short ones first: they could be a part of a new port.
     for port in ["9464", "9465", "50051", "50052"] {
         script = script.must_replace(port, &free_port().to_string());
     }
+
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();
     // As on a managed database, whose administrator is not a superuser.
     let administrator = "CREATE ROLE administrator LOGIN CREATEROLE CREATEDB";
     connect(&cluster.url("postgres")).await.batch_execute(administrator).await.unwrap();
     let socket = dir.join("socket");
+
     let work = tempfile::tempdir().unwrap();
     let program = crate::program::directory();
     let path = std::env::var("PATH").unwrap();
@@ -90,10 +93,12 @@ async fn two_server_deployment_guide_works() {
     );
     bash.env("PGHOST", &socket).env("PGPORT", "5432").env("PGUSER", "administrator");
     bash.kill_on_drop(true);
+
     let mut terminal = Terminal::start(bash);
     terminal.shows("[y/N]").await;
     terminal.types("y\n");
     let (_, screen) = terminal.ends().await;
+
     for words in [
         "added: w1",
         "held: ",
@@ -108,8 +113,10 @@ async fn two_server_deployment_guide_works() {
     ] {
         assert!(screen.contains(words), "{words}: {screen}");
     }
+
     let tokens = std::fs::read_to_string(work.path().join("approvals/tokens.toml")).unwrap();
     let alice = std::fs::read_to_string(work.path().join("approvals/alice.token")).unwrap();
     assert!(!tokens.contains(alice.trim()));
+
     cluster.stop();
 }

@@ -179,10 +179,13 @@ async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
         delete_workspace
         grpcurl -plaintext "$APPROVAL_AUTHORITY_SERVER" list"#
     );
+
     let (_, screen) = shell(&dev, &script).ends().await;
+
     let waiting = "waiting for an approver";
     let refusals = ["Unauthenticated", "not allowed", waiting, "PermissionDenied", waiting];
     assert_shown_in_order(&screen, &refusals);
+
     let services = ["approvals.v1.ApprovalService", "grpc.health.v1.Health", "grpc.reflection."];
     assert_shown_in_order(&screen, &services);
 }

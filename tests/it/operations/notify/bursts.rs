@@ -22,20 +22,24 @@ async fn burst_of_nested_lists_is_announced_in_one_message_with_the_lease_intact
     let url = format!("http://{}/x", receiver.address);
     let endpoint = Endpoint::new("chat", "slack", &url, "events = ['REQUESTED']");
     let Fixture { database, backend, .. } = Fixture::new().await;
+
     // The notifier is down during the burst, so it finds all requests at once.
     let notifier = endpoint.quick_server(&database.url).await;
     until_followed(&database, "chat").await;
     notifier.drain().await;
+
     let nested = (1..26).fold(json!(vec![7; 30_000]), |inner, _| json!([inner]));
     let mut call = request_with("", "delete_workspace", json!({ "ids": nested }));
     for number in 0..REQUESTS {
         call.workspace_id = format!("w{number}");
         backend.ask(call.clone()).await.unwrap();
     }
+
     let server = endpoint.server(&database.url).await;
     let text = receiver.next().await.json().to_string();
     assert!(text.contains(&format!("{REQUESTS} requests are waiting")), "{text}");
     assert!(text.contains("Too large to compare"), "{text}");
+
     let log = server.stop().await;
     assert!(!log.concat().contains(LOST_LEASE), "{log:#?}");
 }

@@ -62,13 +62,16 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
         backend.require(workspace, "delete_workspace").await;
         ids.push(receiver.next().await.header("webhook-id").to_owned());
     }
+
     let printed = notify(&server, &["replay", "audit", "--from", "2"]).await.unwrap();
     assert_eq!(printed, "audit will receive the events of default, starting at revision 2\n");
     for id in &ids[1..] {
         assert_eq!(receiver.next().await.header("webhook-id"), id);
     }
+
     let why = notify(&server, &["replay", "audit", "--from", "9"]).await.unwrap_err();
     assert!(why.contains("--from must be between 1 and 4 in default"), "{why}");
+
     backend.require("w4", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["revision"], "4");
 }
@@ -105,11 +108,14 @@ async fn replay_refuses_another_namespace_and_counts_the_events_that_it_skips() 
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
     }
+
     for flags in [["--from", "1"], ["--namespace", "amce"]] {
         let why = notify(&server, &[&["replay", "acme"][..], &flags].concat()).await.unwrap_err();
         assert!(why.contains("does not follow") && why.contains("one of: acme"), "{why}");
     }
+
     notify(&server, &["replay", "acme"]).await.expect("a retry needs no namespace");
+
     for (from, skipped) in [("3", Some("2")), ("4", Some("1")), ("4", None), ("1", None)] {
         let printed = notify(&server, &["replay", "down", "--from", from]).await.unwrap();
         let count = printed.trim().split_once("undelivered events skipped: ");
@@ -126,6 +132,7 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
         from = "a@example.com"
         to = ["b@example.com"]
 "#;
+
     for (kind, url, more, why) in [
         (
             "slack",
@@ -150,6 +157,7 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
     ] {
         let endpoint = Endpoint::new("bad", kind, url, more);
         write_deployment(dir.path(), &database.url, &endpoint.config);
+
         let problem = refuses(dir.path()).await;
         assert!(problem.contains(why) && !problem.contains("s3cret"), "{problem}");
     }

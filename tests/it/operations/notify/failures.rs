@@ -29,15 +29,19 @@ async fn a_refused_event_is_sent_again_before_all_others() {
     let endpoint = Endpoint::audit(&receiver);
     let Fixture { mut server, backend, .. } = endpoint.spawn().await;
     let admin = server.admin().await;
+
     let other = format!("http://{}/", elsewhere.address);
     receiver.answers_once(StatusCode::TEMPORARY_REDIRECT, (header::LOCATION, &other));
     receiver.answers_once(StatusCode::TOO_MANY_REQUESTS, (header::RETRY_AFTER, "4"));
+
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "delete_workspace").await;
+
     let first = receiver.next().await;
     server.logs("the receiver returned 307").await;
     let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"audit\"}";
     assert!(metric(admin, waiting).await > 0);
+
     let second = receiver.next().await;
     let third = receiver.next().await;
     assert!(third.time - second.time >= Duration::from_secs(4), "it asked for four seconds");
@@ -45,8 +49,10 @@ async fn a_refused_event_is_sent_again_before_all_others() {
         assert_eq!(again.header("webhook-id"), first.header("webhook-id"));
         assert_eq!(again.body, first.body);
     }
+
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
     assert!(elsewhere.received().is_empty(), "the operator named one URL");
+
     let failed = "approval_authority_notify_attempts_total{endpoint=\"audit\",outcome=\"failed\"}";
     assert_eq!(metric(admin, failed).await, 2);
     while metric(admin, waiting).await > 0 {}

@@ -132,7 +132,9 @@ async fn temporarily_refused_recipients_get_a_second_attempt_and_delay_nobody() 
     let accepted = ["ben@example.com", "451x1@example.com"];
     let mut site = MailingServer::new(&[&refused[..], &accepted].concat()).await;
     let admin = site.server.admin().await;
+
     site.server.caller("backend").await.require("w1", "delete_workspace").await;
+
     let missed = "approval_authority_notify_missed_recipients_total{endpoint=\"mail\"}";
     let attempts = |outcome| {
         format!(
@@ -143,9 +145,11 @@ async fn temporarily_refused_recipients_get_a_second_attempt_and_delay_nobody() 
         [page[missed], page[&attempts("delivered")], page[&attempts("failed")]] == [4.0, 1.0, 0.0]
     })
     .await;
+
     for address in accepted {
         assert_eq!(site.mail.next().await["to"], serde_json::json!([address]));
     }
+
     for address in refused {
         let log = site.server.logs("missed a message").await;
         assert!(log.last().unwrap().contains(address), "{log:?}");

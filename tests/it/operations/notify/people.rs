@@ -104,12 +104,14 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
         ServerBuilder::new(&database.url).policy(&policy).notify(&endpoint.config, SHORT_DELAYS);
     let server = server.start().await;
     until_followed(&database, "chat").await;
+
     let context = json!({"request": {"method": "DELETE", "path": "/a", "query": "pin=s3cret"}});
     let backend = server.caller("backend").await;
     let held = backend.require_pending(request_with("w1", "write", context)).await;
     let requested = chat.next().await.json().to_string();
     let denied = server.caller("alice").await.deny(&held.id).await;
     assert_eq!(denied.title, "DELETE /a?pin=s3cret on w1");
+
     for message in [requested, chat.next().await.json().to_string()] {
         assert!(
             message.contains("DELETE /a?pin=… on w1") && !message.contains("s3cret"),
@@ -133,9 +135,11 @@ async fn message_says_what_a_command_does_without_its_text() {
         ServerBuilder::new(&database.url).policy(&policy).notify(&endpoint.config, SHORT_DELAYS);
     let server = server.start().await;
     until_followed(&database, "chat").await;
+
     let asked =
         request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb s3cret"}));
     server.caller("backend").await.require_pending(asked).await;
+
     let message = chat.next().await.json().to_string();
     for expected in [
         "terraform destroy; Drops or empties a database or a table: dropdb, for w1",
@@ -245,10 +249,13 @@ async fn high_severity_request_has_the_highest_priority() {
         Fixture::start_with(|server| server.policy(&policy).notify(&config, SHORT_DELAYS)).await;
     until_followed(&database, "chat").await;
     until_followed(&database, "phone").await;
+
     server.caller("backend").await.require("prod", "drop_database").await;
+
     let message = phone.next().await.json();
     assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
     assert_eq!(message["priority"], 5);
+
     let message = chat.next().await.json();
     let alarm = "<!channel> :rotating_light: `Approval needed (high severity): Drop database";
     assert!(message["text"].as_str().unwrap().starts_with(alarm), "{message}");
@@ -263,13 +270,16 @@ async fn dev_sends_ntfy_notifications() {
     let dev = Dev::start_with(&Dev::new_dir(), &["--ntfy", &topic]).await;
     let ask = "approvalctl require --token-file \"$BACKEND_TOKEN_FILE\" w1 delete_workspace";
     assert!(read("docs/guides/notifications.md").contains(ask));
+
     let socket = dev.dir.join("postgres/socket");
     let owner_url = format!("host='{}' user=authority dbname=approvals", socket.display());
     let database = Database { url: String::new(), owner_url, name: String::new() };
     until_followed(&database, "phone").await;
+
     let mut shell = Command::new("bash");
     let shell = shell.arg("-c").arg(format!("{}\n{ask}", dev.environment())).output().await;
     assert_eq!(shell.unwrap().status.code(), Some(3), "held");
+
     let message = phone.next().await.json();
     assert_eq!(message["topic"], "approvals-1");
     assert_eq!(message["title"], "Approval needed: Delete workspace w1");

@@ -182,10 +182,12 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
+
     let requester = "sam".to_owned();
     let reason = "a drill in w1".to_owned();
     let stop = StopRequest { requester, reason, ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.unwrap();
+
     assert_eq!(all.next().await.json()["note"], "a drill in w1");
     let redacted = some.next().await.json();
     assert_eq!(redacted["stop"]["requester"], "sam");
@@ -235,18 +237,23 @@ async fn next_server_resumes_delivery_where_the_last_one_stopped() {
     let Fixture { database, server: first, .. } = endpoint.spawn().await;
     let second = endpoint.server(&database.url).await;
     let backend = second.caller("backend").await;
+
     backend.require("w1", "delete_workspace").await;
     receiver.next().await;
+
     receiver.answers(StatusCode::SERVICE_UNAVAILABLE, None);
     backend.require("w2", "delete_workspace").await;
     receiver.next().await;
+
     // It gives its lease back, so the other one need not wait for the end of it.
     first.stop().await;
     let stopped = std::time::Instant::now();
     receiver.received();
     receiver.answers(StatusCode::OK, None);
+
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
     assert!(stopped.elapsed() < approval_store::endpoints::LEASE);
+
     backend.require("w3", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w3");
 }

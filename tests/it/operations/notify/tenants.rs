@@ -94,15 +94,18 @@ async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
         .require("before", "delete_workspace")
         .await;
     without.drain().await;
+
     let holder = database.connect().await;
     holder.batch_execute("BEGIN; LOCK approval_authority.endpoint_cursors").await.unwrap();
     let mut receiver = Receiver::new().await;
     let server = Endpoint::audit(&receiver).quick_server(&database.url).await;
     let backend = server.caller("backend").await;
+
     backend.in_namespace("acme").require("during", "delete_workspace").await;
     holder.batch_execute("ROLLBACK").await.unwrap();
     until_followed(&database, "audit").await;
     backend.in_namespace("acme").require("after", "delete_workspace").await;
+
     for workspace in ["during", "after"] {
         assert_eq!(next_workspace(&mut receiver).await, workspace);
     }
@@ -119,6 +122,7 @@ async fn retry_omits_erased_data() {
     let config = format!("{}{}", webhook.config, chat.config);
     let Fixture { database, backend, .. } =
         Fixture::start_with(|server| server.notify(&config, SHORT_DELAYS)).await;
+
     let call = for_person("samantha", request("w1", "delete_workspace"));
     let approval_id = backend.require_pending(call).await.id;
     let uuid: uuid::Uuid = approval_id.parse().unwrap();
@@ -126,8 +130,10 @@ async fn retry_omits_erased_data() {
     for receiver in &mut receivers {
         assert_eq!(receiver.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
     }
+
     let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
     erased.unwrap().unwrap();
+
     for receiver in &mut receivers {
         let body = next_body(receiver).await;
         assert!(body.contains("w1"), "{body}");
@@ -143,9 +149,11 @@ async fn queued_follow_up_omits_erased_data() {
     let Fixture { database, server, backend, .. } =
         Fixture::start_with(|server| server.notify(&endpoint.config, delays)).await;
     until_followed(&database, "chat").await;
+
     let denied = backend.require_pending_id("w1", "delete_workspace").await;
     chat.next().await;
     server.caller("alice").await.deny(&denied).await;
+
     // After this follow-up, the next one stays in the queue for the interval.
     chat.next().await;
     let approval_id = backend.require_pending_id("w2", "delete_workspace").await;
@@ -157,8 +165,10 @@ async fn queued_follow_up_omits_erased_data() {
         saved_cursor(&database, "default").await >= head
     })
     .await;
+
     let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
     erased.unwrap().unwrap();
+
     let body = next_body(&mut chat).await;
     assert!(body.contains("w2") && !body.contains("backend"), "{body}");
 }
@@ -169,13 +179,16 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
     let endpoint = chat_endpoint(&chat, "");
     let Fixture { database, server, .. } = endpoint.start().await;
     server.drain().await;
+
     let without = ServerBuilder::new(&database.url).start().await;
     let alice = without.caller("alice").await;
     for (number, namespace) in ["acme", "acme", "acme", "other"].into_iter().enumerate() {
         alice.in_namespace(namespace).stop("", &format!("agent{number}")).await.unwrap();
     }
+
     chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
     let _server = endpoint.quick_server(&database.url).await;
+
     for expected in ["agent0", "agent3", "Operations are stopped", "agent2"] {
         let body = next_body(&mut chat).await;
         assert!(body.contains(expected), "{expected} is not in {body}");
@@ -214,6 +227,7 @@ async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
     let endpoint = chat_endpoint(&chat, "");
     let Fixture { database, server, .. } = endpoint.start().await;
     server.drain().await;
+
     let without = ServerBuilder::new(&database.url).start().await;
     let alice = without.caller("alice").await;
     for number in 0..3 {
@@ -225,12 +239,14 @@ async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
         .in_namespace("other")
         .require("unrelated", "delete_workspace")
         .await;
+
     // The message about the request becomes due during the first delay.
     chat.answers_once(StatusCode::TOO_MANY_REQUESTS, (RETRY_AFTER, "1"));
     for status in [StatusCode::OK, StatusCode::TOO_MANY_REQUESTS].repeat(2) {
         chat.answers_once(status, (RETRY_AFTER, "0"));
     }
     let _server = endpoint.quick_server(&database.url).await;
+
     for expected in ["agent0", "unrelated", "agent1", "agent2"] {
         let body = next_body(&mut chat).await;
         assert!(body.contains(expected), "{expected} is not in {body}");
@@ -260,11 +276,14 @@ async fn chat_that_rejects_the_name_of_a_namespace_gets_the_requests_of_others()
     let Fixture { database, server, .. } =
         Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "chat").await;
+
     server.caller("alice").await.in_namespace("acme").stop("", "").await.unwrap();
+
     for expected in [StatusCode::FORBIDDEN, StatusCode::FORBIDDEN, StatusCode::OK] {
         let received = chat.next().await;
         assert_eq!(received.status, expected, "{}", received.json());
     }
+
     server
         .caller("backend")
         .await

@@ -36,11 +36,13 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
     let owner = database.connect().await;
     let namespace = Namespace::default_namespace();
     store.create_logs(&[namespace.clone()].into()).await.unwrap();
+
     let hours = |count: usize| SignedDuration::from_hours(count as i64);
     let mut rng = Rng::with_seed(1);
     let mut now: Timestamp = "2027-01-01T00:00:00Z".parse().unwrap();
     let mut revision = 0_i64;
     let mut deleted_events = 0;
+
     for step in 0..STEPS {
         // One step in four goes back.
         now = now + hours(rng.usize(0..16)) - hours(4);
@@ -49,6 +51,7 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
         let end_time = now + hours([1, 30, 200][rng.usize(0..3)]);
         let amount = |_| format!("{}.{}", rng.usize(0..20), rng.usize(0..100));
         let amounts: Vec<String> = (0..=step % 3).map(amount).collect();
+
         owner
             .execute(APPEND_USES, &[&revision, &principal.as_str(), &end_time, &amounts])
             .await
@@ -57,6 +60,7 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
         if step % 5 == 0 {
             deleted_events += store.prune_log(&namespace, hours(24)).await.unwrap();
         }
+
         for window in [2, 24, 1_000].map(hours) {
             let budget = Budget { name: "refunds".to_owned(), max_sum: None, max_calls: 1, window };
             let row = owner.query_one(SUM, &[&principal.as_str(), &(now - window)]).await;
@@ -71,6 +75,7 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
             assert_eq!(usage, expected, "step {step}, within {window:#}");
         }
     }
+
     let uses = database
         .count("SELECT count(*) FROM approval_authority.budget_uses WHERE namespace <> '*'")
         .await;

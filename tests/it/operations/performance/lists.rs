@@ -278,6 +278,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
     /// The oldest of all.
     const IN_TREE: usize = 30;
     const OUTSIDE_TREE: usize = 25_000;
+
     let database = Database::new().await;
     let fill = format!(
         "INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('default', gen_random_uuid());
@@ -295,6 +296,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
         FROM generate_series(1, {IN_TREE} + {OUTSIDE_TREE}) AS n CROSS JOIN (SELECT clock_timestamp() AS time) AS t"
     );
     database.execute(&fill).await;
+
     let server = ServerBuilder::new(&database.url).start().await;
     let tree = server.caller("tree-approver").await;
     let mut list = ListApprovalsRequest {
@@ -302,6 +304,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
         page_size: 20,
         ..Default::default()
     };
+
     let mut pages = Vec::new();
     loop {
         let page = tree.list(list.clone()).await.unwrap();
@@ -312,6 +315,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
         }
         list.page_token = page.next_page_token;
     }
+
     assert_eq!(pages, [0, 0, 20, 10], "ten thousand are looked at for each");
 }
 
@@ -321,6 +325,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
 async fn only_approvals_that_fit_on_a_page_are_read() {
     const PENDING_APPROVALS: usize = 60;
     let service = Service::new().await;
+
     let mut expected: Vec<Uuid> = Vec::new();
     for number in 0..PENDING_APPROVALS {
         let text = format!(r#"{{"text":"{number:02}{}"}}"#, "x".repeat(60_000));
@@ -337,6 +342,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
         };
         expected.insert(0, approval.id());
     }
+
     let all = Filter { workspaces: Selection::All, ..Filter::default() };
     let namespace = Namespace::default_namespace();
     let mut listed = Vec::new();
@@ -351,6 +357,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
             break;
         }
     }
+
     assert_eq!(listed, expected);
     assert_eq!(pages, [17, 17, 17, 9], "of 60 KB each, in 1 MiB");
 }
@@ -367,6 +374,7 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
             'tokens:backend', '', '', 1, 1, 1, '', clock_timestamp(), 'EXPIRED', 1, clock_timestamp()
         FROM generate_series(1, 11000) AS n";
     database.execute(close).await;
+
     let list = ListApprovalsRequest {
         workspace_ids: vec!["w1".to_owned()],
         include_descendants: true,
@@ -374,6 +382,7 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
         ..Default::default()
     };
     let page = alice.list(list).await.unwrap();
+
     let listed: Vec<String> = page.approvals.into_iter().map(|approval| approval.id).collect();
     assert_eq!((listed, page.next_page_token), (vec![pending], String::new()));
 }

@@ -257,11 +257,14 @@ async fn pods_have_scrape_annotations_and_the_users_annotations_and_variables() 
         "podAnnotations": {"team": "security"},
         "env": [variable],
     });
+
     let objects = rendered(&tool("helm"), &values).await;
+
     assert_eq!(names(&objects), ["approvals", "approvals-migrate"].into());
     let pod = &find(&objects, "Deployment")["spec"]["template"];
     let container = &pod["spec"]["containers"][0];
     assert!(list(&container["env"]).contains(&variable));
+
     let admin = list(&container["ports"]).iter().find(|port| port["name"] == "admin").unwrap();
     for (name, value) in [
         ("prometheus.io/scrape", "true"),

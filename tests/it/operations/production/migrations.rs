@@ -132,6 +132,7 @@ async fn the_schema_refuses_impossible_states() {
     let Fixture { database, backend, .. } = Fixture::new().await;
     let held = backend.require("w1", "delete_workspace").await;
     let client = database.connect().await;
+
     for (set, constraint) in [
         ("state = 'CONSUMED'", "approvals_consume_time_check"),
         ("state = 'APPROVED'", "approvals_decide_time_check"),
@@ -148,6 +149,7 @@ async fn the_schema_refuses_impossible_states() {
         // Where several are broken, PostgreSQL names the first by name.
         assert_eq!(refused.as_deref(), Some(constraint), "{set}");
     }
+
     // A second open approval for the operation, whoever writes it and however.
     let duplicate = "INSERT INTO approval_authority.approvals
         SELECT (jsonb_populate_record(a, jsonb_build_object('id', gen_random_uuid()))).*
@@ -181,9 +183,11 @@ async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     let server = ServerBuilder::new(&deploy(&cluster, "approvals").await).start().await;
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
+
     let admin = connect(&cluster.url("postgres")).await;
     admin.batch_execute("ALTER SYSTEM SET synchronous_commit = off").await.unwrap();
     admin.batch_execute("SELECT pg_reload_conf()").await.unwrap();
+
     // A session takes the new setting up between two statements, so the next answer may still be an
     // old one.
     let mut refused = None;
@@ -194,6 +198,7 @@ async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
             break;
         }
     }
+
     assert_eq!(refused.unwrap().code(), tonic::Code::Unavailable);
     cluster.stop();
 }

@@ -34,6 +34,7 @@ async fn environment_variables_can_name_files_with_the_database_urls() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), "", "");
+
     let mut command = program();
     command.arg("serve").arg("--config").arg(config);
     for (key, name) in [("URL_FILE", "works"), ("NOTIFY_URL_FILE", "listens")] {
@@ -41,8 +42,10 @@ async fn environment_variables_can_name_files_with_the_database_urls() {
         std::fs::write(dir.path().join(name), url).unwrap();
         command.env(format!("APPROVAL_AUTHORITY_DATABASE__{key}"), dir.path().join(name));
     }
+
     let (_child, address) = start(command).await;
     Caller::new(address, "backend").await.require("w1", "delete_workspace").await;
+
     let sessions = "SELECT count(DISTINCT application_name) FROM pg_stat_activity
         WHERE datname = current_database() AND application_name IN ('works', 'listens')";
     database.until_count(sessions, 2..).await;
@@ -57,6 +60,7 @@ async fn exited(child: &mut Child) -> Option<i32> {
 async fn the_server_does_not_start_with_invalid_files() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().unwrap();
+
     let write = |more: &str| write_deployment(dir.path(), &database.url, more);
     let edit = |file: &str, from: &str, to: &str| {
         let path = dir.path().join(file);
@@ -69,19 +73,25 @@ async fn the_server_does_not_start_with_invalid_files() {
         let config = std::fs::read_to_string(&path).unwrap();
         std::fs::write(path, change(&config)).unwrap();
     };
+
     configure(|config| config.unset("admin.listen").add_key("admin.lissten", "127.0.0.1:0"));
     assert!(refuses(dir.path()).await.contains("lissten"), "an unknown key");
+
     write("");
     edit("policy.toml", "approvals_required = 2", "approvals_required = 0");
     assert!(refuses(dir.path()).await.contains("approvals_required"), "a quorum of none");
+
     write("");
     edit("approval-authority.toml", "127.0.0.1:0", "0.0.0.0:0");
     assert!(refuses(dir.path()).await.contains("plaintext"), "plaintext for everybody");
+
     configure(|config| config.unset("auth"));
     assert!(refuses(dir.path()).await.contains("auth"), "nobody could be told apart");
+
     write("");
     edit("tokens.toml", "sha256 = \"", "sha256 = \"zz");
     assert!(refuses(dir.path()).await.contains("sha256"), "a broken token");
+
     let newer = "UPDATE approval_authority.schema_compatibility SET oldest_server = '9.0.0'";
     database.execute(newer).await;
     write("");
@@ -132,6 +142,7 @@ async fn the_server_requires_a_migrated_schema() {
 async fn the_server_waits_for_its_database() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().unwrap();
+
     // A name that does not exist yet, on the same cluster.
     let later = database.url.must_replace("dbname=", "dbname=later_");
     let config = write_deployment(dir.path(), &later, "");
@@ -140,6 +151,7 @@ async fn the_server_waits_for_its_database() {
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let stdout = child.stdout.take().unwrap();
+
     // The first attempt has failed, so only a retry can find the database.
     crate::server::until(&mut crate::server::log_of(&mut child), "does not exist").await;
     let name = later.rsplit('=').next().unwrap();
@@ -147,6 +159,7 @@ async fn the_server_waits_for_its_database() {
     let admin = crate::database::connect(&database.owner_url.must_replace(old, "postgres")).await;
     let create = format!("CREATE DATABASE {name} TEMPLATE {old}");
     admin.batch_execute(&create).await.unwrap();
+
     let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(stdout));
     let line = tokio::time::timeout(Duration::from_secs(15), lines.next_line()).await;
     let line = line.unwrap().unwrap().unwrap();
@@ -160,12 +173,15 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
         let mut process = ServerBuilder::new(&database.url).spawn().await;
         let backend = process.caller("backend").await;
         let viewer = process.caller("viewer").await;
+
         let watch =
             WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
         let mut stream = viewer.watch(watch).await.unwrap();
         stream.message().await.unwrap().unwrap();
         let held = backend.require(stop.as_str(), "secret_write").await;
+
         process.signal(stop);
+
         let event = stream.message().await.unwrap().expect("no end yet");
         match event.message {
             Some(Message::Event(event)) => {
@@ -175,6 +191,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
         }
         let ended = stream.message().await.expect_err("the server drains");
         assert_eq!(refusal(&ended), (Code::Unavailable, "DRAINING".to_owned()));
+
         assert_eq!(exited(&mut process.child).await, Some(0));
     }
 }
@@ -185,6 +202,7 @@ async fn health_knows_every_service_and_needs_no_credential() {
     let endpoint = Endpoint::from_shared(format!("http://{}", process.address));
     let channel = endpoint.unwrap().connect().await.unwrap();
     let mut health = HealthClient::new(channel);
+
     for service in [
         "",
         "approvals.v1.ApprovalService",
@@ -199,6 +217,7 @@ async fn health_knows_every_service_and_needs_no_credential() {
         let health = health.check(check).await.unwrap().into_inner();
         assert_eq!(health.status, 1, "{service} is serving");
     }
+
     let refused = process.caller("").await.ask(request("w", "secret_write")).await;
     assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
 }
@@ -208,6 +227,7 @@ async fn reflection_v1_lists_the_services() {
     let Fixture { server, .. } = Fixture::new().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
     let channel = endpoint.unwrap().connect().await.unwrap();
+
     let list = ServerReflectionRequest {
         message_request: Some(MessageRequest::ListServices(String::new())),
         ..Default::default()
@@ -217,9 +237,11 @@ async fn reflection_v1_lists_the_services() {
         .await;
     let answer = asked.unwrap().into_inner().message().await.unwrap();
     let answer = format!("{answer:?}");
+
     for service in ["approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"] {
         assert!(answer.contains(service), "{answer}");
     }
+
     let check = HealthCheckRequest { service: "grpc.reflection.v1.ServerReflection".to_owned() };
     HealthClient::new(channel).check(check).await.expect("health knows reflection");
 }
@@ -229,6 +251,7 @@ async fn reflection_sends_a_file_with_all_its_imports() {
     let Fixture { server, .. } = Fixture::spawn().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
     let mut client = ServerReflectionClient::new(endpoint.connect().await.unwrap());
+
     let mut describe = async |symbol: &str| {
         let request = ServerReflectionRequest {
             message_request: Some(MessageRequest::FileContainingSymbol(symbol.to_owned())),
@@ -236,6 +259,7 @@ async fn reflection_sends_a_file_with_all_its_imports() {
         };
         client.server_reflection_info(tokio_stream::once(request)).await?.get_mut().message().await
     };
+
     for (symbol, name) in [
         ("approvals.v1.ApprovalService", "approvals/v1/approval_service.proto"),
         ("google.rpc.RetryInfo", "error_details.proto"),
@@ -252,6 +276,7 @@ async fn reflection_sends_a_file_with_all_its_imports() {
         assert!(files[0].name().ends_with(name), "the requested file comes first");
         DescriptorPool::new().add_file_descriptor_protos(files).expect("no import is missing");
     }
+
     assert_eq!(describe("approvals.v1.Missing").await.unwrap_err().code(), Code::NotFound);
 }
 
@@ -285,15 +310,18 @@ async fn a_new_token_is_random_and_matches_its_entry() {
 async fn a_new_token_is_not_written_into_the_file_of_hashes() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("tokens.toml");
+
     for subject in ["ci", "backend"] {
         let entries = std::fs::File::options().append(true).create(true).open(&file).unwrap();
         let mut new = program();
         new.args(["token", "new", subject]).stdout(entries).stderr(Stdio::piped());
         let new = new.spawn().unwrap().wait_with_output().await;
+
         let printed = String::from_utf8(new.unwrap().stderr).unwrap();
         let token = printed.lines().next().unwrap();
         let entries = std::fs::read_to_string(&file).unwrap();
         assert!(!entries.contains(token));
+
         let now = "2026-01-01T00:00:00Z".parse().unwrap();
         let tokens = Tokens::parse(&entries).unwrap();
         assert!(tokens.holder(&TokenHash::of(token).unwrap(), now).is_ok());

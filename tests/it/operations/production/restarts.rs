@@ -36,6 +36,7 @@ async fn a_rolling_restart_fails_no_operation() {
     let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
     // The gates wait for the approver, so some calls are in progress whenever a server stops.
     let load = Load::start(&addresses, |gate| gate.wait(Duration::from_secs(2))).await;
+
     for server in [0, 1, 0, 1] {
         load.until_progress().await;
         stop(&mut servers[server]).await;
@@ -43,6 +44,7 @@ async fn a_rolling_restart_fails_no_operation() {
         start_again(&mut servers[server], &database.url).await;
     }
     load.until_progress().await;
+
     assert_eq!(load.faults(), [""; 0]);
     load.end(servers, &database.owner_url).await;
 }

@@ -223,11 +223,14 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let key = site.dir.join("../redaction-key");
     fs::rename(site.dir.join("redaction-key"), &key).unwrap();
     site.succeeds(&["migrate"]).await;
+
     site.succeeds(&["backup", ARCHIVE]).await;
     fs::remove_file(&key).unwrap();
     fs::remove_dir_all(site.dir.join("postgres")).unwrap();
+
     let printed = site.succeeds(&["restore", ARCHIVE]).await;
     assert!(printed.contains("with tar: /") && !key.exists(), "{printed}");
+
     let mut tar = tokio::process::Command::new("tar");
     let listed = tar.arg("-tf").arg(site.dir.join(ARCHIVE)).output().await.unwrap().stdout;
     let listed = String::from_utf8(listed).unwrap();
@@ -248,13 +251,16 @@ async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     let file = site.dir.join("etcd.binpb");
     let descriptors = etcd_descriptors();
     fs::write(&file, &descriptors).unwrap();
+
     let (server, _) = site.serve().await;
     let audit = site.run(&["audit"]).await;
     assert!(audit.err.contains("there are no events"), "it must read the policy: {audit:?}");
     terminate(server).await;
+
     site.succeeds(&["backup", ARCHIVE]).await;
     fs::remove_file(&file).unwrap();
     fs::remove_dir_all(site.dir.join("postgres")).unwrap();
+
     site.succeeds(&["restore", ARCHIVE]).await;
     assert_eq!(fs::read(file).unwrap(), descriptors);
 }

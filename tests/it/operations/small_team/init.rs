@@ -15,8 +15,10 @@ use crate::{
 #[tokio::test]
 async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
     let installation = Installation::empty();
+
     let output = installation.init(&["--ntfy", "https://:tk_secret@ntfy.example.com"]).await;
     assert_eq!(output.code, Some(0), "{output:?}");
+
     let secrets = [
         "alice-agent.token",
         "backend.token",
@@ -33,14 +35,17 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
         others,
         ["Caddyfile", "approval-authority.toml", "evidence.pub", "policy.toml", "tokens.toml"]
     );
+
     let public =
         others.iter().map(|file| installation.read(file)).collect::<String>() + &output.out;
     for file in secrets {
         assert_eq!(mode(&installation.dir.join(file)), 0o600, "{file}");
         assert!(!public.contains(installation.read(file).trim()), "{file}");
     }
+
     assert!(output.out.contains("  https://ntfy.example.com/approvals-"), "{output:?}");
     assert!(installation.read("approval-authority.toml").contains("events = \"400d\""));
+
     let checked =
         installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
     assert_eq!((checked.code, checked.err.as_str()), (Some(0), ""));
@@ -82,16 +87,19 @@ async fn init_writes_nothing_if_an_argument_is_wrong() {
 async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
     let installation = Installation::new(&[]).await;
     let (_server, address) = installation.serve().await;
+
     let agent = installation.caller(address, "alice-agent").await;
     let held = agent.require("alice", "unlisted_action").await;
     assert_eq!(held.outcome(), Outcome::Pending);
     let elsewhere = agent.ask(request("bob", "unlisted_action")).await;
     assert_eq!(elsewhere.unwrap_err().code(), Code::PermissionDenied);
+
     for subject in ["alice-agent", "bob-agent", "backend", "viewer"] {
         let caller = installation.caller(address, subject).await;
         let refused = caller.decide(&id(&held), Decision::Approve).await;
         assert_eq!(refused.expect_err(subject).code(), Code::PermissionDenied, "{subject}");
     }
+
     let viewer = installation.caller(address, "viewer").await;
     assert_eq!(viewer.listed().await.len(), 1);
     let backend = installation.caller(address, "backend").await;

@@ -321,6 +321,7 @@ async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
     let installation = Installation::new(&[]).await;
     let home = private_home();
     let (_server, address) = installation.serve().await;
+
     let mut command = bare(&["connect", &format!("http://{address}"), "--yes", "--wait=1h"]);
     command.args(["--workspace=alice", "--user=bob"]).env_clear().env("HOME", home.path());
     let token = fs::File::open(installation.dir.join("alice-agent.token")).unwrap();
@@ -328,10 +329,13 @@ async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
     let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     while !lines.next_line().await.unwrap().unwrap().starts_with("Sent a test") {}
+
     send_signal(&child, Signal::SIGINT);
+
     let warnings = child.wait_with_output().await.unwrap().stderr;
     let warnings = String::from_utf8_lossy(&warnings);
     assert!(warnings.contains("tokens:alice-agent, but --user is bob"), "{warnings}");
+
     let viewer = installation.caller(address, "viewer").await;
     let tests = viewer.listed().await;
     assert_eq!(tests[0].state(), ApprovalState::Withdrawn);

@@ -109,11 +109,13 @@ async fn serve_does_not_take_over_another_directory() {
     let other = installation.dir.join("other");
     fs::create_dir(&other).unwrap();
     let before = mode(&other);
+
     std::os::unix::fs::symlink(&other, &data_dir).unwrap();
     if nix::unistd::geteuid().is_root() {
         let refused = installation.run(&["serve"]).await;
         assert!(refused.err.contains("symbolic link"), "{refused:?}");
     }
+
     fs::write(other.join("notes.txt"), "").unwrap();
     fs::remove_file(&data_dir).unwrap();
     fs::rename(&other, &data_dir).unwrap();

@@ -149,16 +149,19 @@ async fn a_round_does_not_count_if_one_log_failed() {
     service.pending().await;
     service.database.move_clock("121 days").await;
     let owner = service.database.connect().await;
+
     let may = async |word: &str, to: &str| {
         let function = "EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer)";
         let statement = format!("{word} {function} {to} approval_authority_service");
         owner.batch_execute(&statement).await.unwrap();
     };
+
     may("REVOKE", "FROM").await;
     let mut process = ServerBuilder::new(&service.database.url).spawn().await;
     let admin = process.admin().await;
     process.logs("cannot delete all old data yet").await;
     assert_eq!(last_run(&numbers(admin).await, "retention"), 0.0);
+
     may("GRANT", "TO").await;
     until_page(admin, |page| last_run(page, "retention") > 0.0).await;
 }

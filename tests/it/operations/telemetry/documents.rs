@@ -113,10 +113,12 @@ async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
     let documented = read("docs/reference/metrics.md");
     let table = reference_table(&page);
     let (prose, _) = documented.split_once(GENERATED).unwrap();
+
     for series in page.split("approval_authority_gate_outcomes_total{outcome=\"").skip(1) {
         let (outcome, _) = series.split_once('"').unwrap();
         assert!(prose.contains(&format!("`{outcome}`")), "metrics.md omits the outcome {outcome}");
     }
+
     let generated = format!("{prose}{GENERATED}{table}");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(root().join("docs/reference/metrics.md"), generated).unwrap();
@@ -124,7 +126,9 @@ async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
         assert_eq!(documented, generated, "run `make generate`");
     }
     assert_eq!(metrics_in(&table), exposed);
+
     assert_eq!(promtool(&["check", "metrics"], &page).await, "", "promtool finds no fault");
+
     for file in ["deploy/grafana/approval-authority.json", "deploy/prometheus/alerts.yml"] {
         let text = read(file);
         let shown = metrics_in(&text);
@@ -159,6 +163,7 @@ async fn dashboard_shows_only_the_selected_installation() {
     let variables = dashboard["templating"]["list"].as_array().unwrap();
     let names = Vec::from_iter(variables.iter().map(|variable| &variable["name"]));
     assert_eq!(names, ["datasource", "cluster", "namespace", "job"]);
+
     let panels = dashboard["panels"].as_array().unwrap();
     let mut rules = Vec::new();
     for target in panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
@@ -172,6 +177,7 @@ async fn dashboard_shows_only_the_selected_installation() {
         let record = format!("query{}", rules.len());
         rules.push(json!({"record": record, "expr": query.replace("$__rate_interval", "5m")}));
     }
+
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, json!({"groups": [{"name": "a", "rules": rules}]}).to_string()).unwrap();
     promtool(&["check", "rules", file.path().to_str().unwrap()], "").await;

@@ -77,6 +77,7 @@ async fn proxy_works_while_its_log_cannot_be_written() {
 ";
     let server = ServerBuilder::new(&database.url).policy(&(policy_text() + route)).spawn().await;
     server.write("token", "backend-token-for-tests");
+
     let listen = unused_address();
     let admin = unused_address();
     let mut command = approvalctl();
@@ -87,6 +88,7 @@ async fn proxy_works_while_its_log_cannot_be_written() {
     {
         command.args([flag, &address.to_string()]);
     }
+
     check_broken_outputs(command, listen, admin, async || {
         let (_, body) = get(listen, "/w1").await;
         assert!(body.contains("pending_approval"), "{body}");
@@ -104,6 +106,7 @@ async fn error_that_ends_the_server_is_the_last_line_of_a_json_log() {
         [limits]
         calls = 0
 "#;
+
     for (more, why) in [("", "policy.toml: line 1"), (no_calls, "limits.calls")] {
         let dir = tempfile::tempdir().unwrap();
         write_deployment(dir.path(), "postgres://u@127.0.0.1:1/d", &format!("{json}{more}"));
@@ -113,6 +116,7 @@ async fn error_that_ends_the_server_is_the_last_line_of_a_json_log() {
             command.arg("serve").current_dir(dir.path()).env("RUST_LOG", level);
             let output = command.output().await.unwrap();
             assert_eq!(output.status.code(), Some(1));
+
             let log = String::from_utf8(output.stderr).unwrap();
             let lines: Vec<Value> =
                 log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();

@@ -79,9 +79,11 @@ async fn the_duration_of_a_call_ends_with_its_response() {
     let Fixture { server: mut process, backend, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
     let wait = Some(prost_types::Duration { seconds: 0, nanos: 250_000_000 });
+
     let began = Instant::now();
     let ask = RequireApprovalRequest { wait, ..request("w1", "delete_workspace") };
     backend.require_pending(ask).await;
+
     // The server counts the call after the caller has read the response.
     let series = |part: &str| {
         let labels = format!(
@@ -90,6 +92,7 @@ async fn the_duration_of_a_call_ends_with_its_response() {
         format!("grpc_server_handling_seconds_{part}{{{labels}}}")
     };
     until_page(admin, |page| page[&series("count")] == 1.0).await;
+
     let took = numbers(admin).await[&series("sum")];
     let range = 0.25..=began.elapsed().as_secs_f64();
     assert!(range.contains(&took) && took < Duration::from_secs(60).as_secs_f64(), "{took}");
@@ -102,6 +105,7 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
         Fixture::spawn_with(|server| server.settings(&limits)).await;
     let admin = process.admin().await;
     let carol = process.caller("carol").await;
+
     let _streams = [alice.watch(Default::default()).await, bob.watch(Default::default()).await];
     for (subscriber, code) in [
         (&alice, Code::ResourceExhausted),
@@ -111,6 +115,7 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
         let refused = subscriber.watch(Default::default()).await.unwrap_err();
         assert_eq!(refused.code(), code);
     }
+
     let page = numbers(admin).await;
     let refused = ["principal", "server"]
         .map(|whose| page[&format!("approval_authority_refused_calls_total{{limit=\"{whose}\"}}")]);
@@ -127,12 +132,14 @@ async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
     for workspace in ["w1", "w2", "w3"] {
         asked.push(backend.require_pending_id(workspace, "delete_workspace").await);
     }
+
     database.move_clock("20 minutes").await;
     alice.approve(&asked[0]).await;
     backend.require("w1", "delete_workspace").await;
     database.move_clock("50 minutes").await;
     alice.deny(&asked[1]).await;
     alice.deny(&asked[2]).await;
+
     let page = numbers(admin).await;
     for (decision, count, minutes) in [("approve", 1.0, 20.0), ("deny", 2.0, 100.0)] {
         let of = |part| {
@@ -153,18 +160,22 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
     let admin = process.admin().await;
     let backend = process.caller("backend").await;
     backend.require("w0", "delete_workspace").await;
+
     let found = |page: &BTreeMap<String, f64>| {
         ["committed", "rolled_back", "unresolved"].map(|outcome| {
             page[&format!("approval_authority_unconfirmed_commits_total{{outcome=\"{outcome}\"}}")]
         })
     };
     assert_eq!(found(&numbers(admin).await), [0.0; 3]);
+
     proxy.next(&[CommitAction::AnswerLost]);
     backend.require("w1", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 0.0, 0.0]);
+
     proxy.next(&[CommitAction::Lost]);
     backend.require("w2", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 0.0]);
+
     // A repeated verdict writes no event, so its commit leaves nothing to find.
     let held = backend.require_pending_id("w3", "delete_workspace").await;
     let alice = process.caller("alice").await;
@@ -172,6 +183,7 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
     proxy.each(|| CommitAction::Lost);
     let refused = alice.decide(&held, Decision::Approve).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
+
     assert_eq!(numbers(admin).await["approval_authority_unknown_outcomes_total"], 1.0);
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 1.0]);
 }

@@ -183,9 +183,11 @@ async fn the_json_log_has_an_object_on_each_line() {
     let mut process = ServerBuilder::new(&database.url).config(json).spawn().await;
     let admin = process.admin().await;
     assert_eq!(get(admin, "/livez").await.0, 200);
+
     let caller = process.caller("admin").await;
     caller.put_workspace("a \"quoted\"\u{202e} name", "").await.unwrap();
     caller.delete_workspace("a \"quoted\"\u{202e} name", false).await.unwrap();
+
     let lines = process.logs("workspace deleted").await;
     for line in &lines {
         let object: serde_json::Value =

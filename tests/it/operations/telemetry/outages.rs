@@ -31,14 +31,17 @@ async fn start_and_end_of_a_database_outage_are_logged() {
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     process.admin().await;
+
     cluster.stop();
     for _ in 0..100 {
         backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     }
+
     let cluster = start(Keep::Nothing).await;
     let log = process.logs("the database has recovered").await;
     let about_it = log.iter().filter(|line| !line.contains(" INFO ") || line.contains("database"));
     assert_eq!(about_it.count(), 2, "{log:#?}");
+
     drop(process);
     cluster.stop();
 }
@@ -137,6 +140,7 @@ async fn server_reports_that_a_subscribers_events_were_lost() {
     let Fixture { database, server: mut process, backend, viewer, .. } = Fixture::spawn().await;
     let mut stream = viewer.watch(Default::default()).await.unwrap();
     let mut cursor = stream.message().await.unwrap().unwrap().cursor;
+
     for workspace in ["w1", "w2"] {
         backend.require(workspace, "delete_workspace").await;
         let before = cursor.clone();
@@ -144,9 +148,12 @@ async fn server_reports_that_a_subscribers_events_were_lost() {
             cursor = stream.message().await.unwrap().unwrap().cursor;
         }
     }
+
     let restore = "DELETE FROM approval_authority.events WHERE revision > 1";
     assert_eq!(database.connect().await.execute(restore, &[]).await.unwrap(), 1);
+
     process.logs(EVENTS_GONE_MESSAGE).await;
+
     viewer.watch(after(&cursor)).await.unwrap_err();
     process.logs("a cursor is ahead of the log, or belongs to another log").await;
 }

@@ -151,12 +151,14 @@ async fn the_first_call_for_an_operation_is_not_looked_up() {
         .spawn()
         .await;
     let backend = process.caller("backend").await;
+
     for number in 1..=2 {
         let it = request("w1", "delete_workspace");
         let outcome = ask(&backend, it, &[("traceparent", parent(number))]).await.unwrap();
         assert_eq!(outcome, Outcome::Pending);
     }
     process.stop().await;
+
     let spans = collector.spans();
     for (number, work) in [(1, "executor.commit"), (2, "executor.lookup")] {
         let call = &of_trace(&spans, &trace(number), &format!("{SERVICE}/RequireApproval"))[0];
@@ -239,15 +241,19 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
         .await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
+
     let broken = "ALTER TABLE approval_authority.events RENAME TO elsewhere";
     database.execute(broken).await;
+
     let attempt =
         ask(&backend, request("w2", "delete_workspace"), &[("traceparent", parent(1))]).await;
     let attempt = attempt.expect_err("nowhere to write it");
     assert_eq!(attempt.code(), Code::Internal, "{attempt:?}");
     assert!(attempt.message().contains(&trace(1)), "{attempt:?}");
+
     let log = process.logs("internal error").await;
     assert!(log.last().unwrap().contains(&format!("trace_id={}", trace(1))), "{log:?}");
+
     process.stop().await;
     let spans = collector.spans();
     for name in [&format!("{SERVICE}/RequireApproval"), "executor.commit"] {
@@ -299,9 +305,11 @@ async fn calls_succeed_without_the_collector() {
     let variables = [("OTEL_BSP_SCHEDULE_DELAY", "20")];
     let Fixture { server: mut process, backend, .. } =
         Fixture::spawn_with(|server| server.config(&config).variables(&variables)).await;
+
     backend.require("w1", "delete_workspace").await;
     process.logs("the collector of traces is failing").await;
     backend.require("w2", "delete_workspace").await;
+
     let mut collector = Collector::on(socket.listen(16).unwrap());
     let again = async {
         loop {
@@ -313,6 +321,7 @@ async fn calls_succeed_without_the_collector() {
         () = collector.first() => {}
         () = again => {}
     }
+
     let log = process.logs("the collector of traces has recovered").await;
     assert!(!log.concat().contains("takes no spans"), "{log:?}");
     process.stop().await;

@@ -34,18 +34,21 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
     let Fixture { server, .. } = Fixture::with_policy(&format!("{}{REFUNDS}", policy_text())).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
+
     let refund = async |query: &str, body: &str| {
         let line = format!("POST /refunds/w1{query}");
         let headers = [("content-type", "application/json"), ("x-approval-id", "forged")];
         envoy.send(&line, &headers, body).await.outcome()
     };
     let plain = r#"{"amount": 10, "currency": "EUR"}"#;
+
     assert_eq!(refund("", plain).await, "200");
     assert_eq!(refund("", plain).await, "200", "nobody needs to approve it");
     assert_eq!(refund("", r#"{"amount": 10, "refund": {"amount": 5000}}"#).await, HELD);
     assert_eq!(refund("?total=5000", plain).await, HELD);
     assert_eq!(refund("", r#"{"amount": 50, "currency": "EUR"}"#).await, HELD);
     assert_eq!(refund("", r#"{"amount": "1e1"}"#).await, "400 invalid");
+
     let executed = backend.executed();
     assert_eq!(executed.len(), 2, "{executed:?}");
     assert!(executed.iter().all(|one| one.approvals.is_empty()), "{executed:?}");
@@ -65,11 +68,13 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     let server = ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
+
     let refund = async |body: &str| {
         let form = ("content-type", "application/x-www-form-urlencoded");
         let headers = [form, ("x-auth-request-user", "sam"), ("x-datadog-trace-id", "1")];
         envoy.send("POST /refunds/w1", &headers, body).await
     };
+
     assert_eq!(
         refund("amount=0.1&total=5000").await.json()["unnamed_values"],
         json!(["body:/total"])
@@ -77,11 +82,13 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     for _ in 0..3 {
         assert_eq!(refund("amount=0.10&currency=EUR").await.status, 200);
     }
+
     let over = refund("amount=0.01").await.json();
     assert_eq!(
         (&over["approval_status"], over.get("unnamed_values")),
         (&json!("pending_approval"), None)
     );
+
     assert_eq!(backend.executed().len(), 3);
 }
 
@@ -113,15 +120,19 @@ async fn denial_blocks_the_budget_for_a_path_variant_of_the_request() {
     let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
+
     let headers = [("content-type", "application/json")];
     let refund = async |body| envoy.send("POST /refunds/w1", &headers, body).await;
     let plain = r#"{"amount":10,"currency":"EUR"}"#;
     let reordered = r#"{"currency": "EUR", "amount": 10.0}"#;
+
     assert_eq!(refund(plain).await.status, 200);
     let held = refund(plain).await.id();
+
     database.move_clock("6 minutes").await;
     let open = refund(reordered).await;
     assert_eq!(open.outcome(), HELD, "a request is open");
+
     alice.deny(&held).await;
     // The other request has expired, and the block has ten minutes left.
     database.move_clock("24 hours 11 minutes").await;
@@ -145,10 +156,13 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
     let envoy = Envoy::start(server.address, backend.address).await;
     let deploy =
         async |version| envoy.send(&format!("POST /deploy/prod?version={version}"), &[], "").await;
+
     for version in [41, 42] {
         alice.approve(&deploy(version).await.id()).await;
     }
+
     assert_eq!(deploy(42).await.status, 200);
+
     let again = alice.get(&deploy(41).await.id()).await.unwrap();
     assert!(again.stale_time().is_some(), "{again:?}");
     assert_eq!(backend.lines(), ["POST /deploy/prod?version=42"]);
@@ -162,15 +176,19 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
+
     let refund = async |query: &str| {
         let line = format!("POST /refunds/w1{query}");
         let headers = [("content-type", "application/json")];
         envoy.send(&line, &headers, r#"{"amount":10}"#).await
     };
+
     alice.deny(&refund("?note=1").await.id()).await;
     database.move_clock("1 hour").await;
+
     alice.approve(&refund("?dry_run=true").await.id()).await;
     assert_eq!(refund("?dry_run=true").await.status, 200);
+
     assert_eq!(refund("").await.outcome(), HELD);
 }
 

@@ -99,8 +99,10 @@ async fn sign_in_proxy_headers_are_treated_like_authorization() {
     let delete = async |token: &str| {
         deployment.delete("/workspaces/w1", &names.map(|name| (name, token))).await
     };
+
     let shown = deployment.approve(delete(&jwt(1)).await).await;
     assert_eq!(shown.get("headers"), None);
+
     assert_eq!(delete(&jwt(2)).await.status, 200, "a renewed token matches the approval");
     deployment.assert_nothing_leaked().await;
 }
@@ -175,6 +177,7 @@ async fn jwts_are_hidden_and_covered_under_any_name() {
 #[ignore = "needs Envoy"]
 async fn sender_cannot_conceal_other_values_beside_a_credential() {
     let deployment = Deployment::start().await;
+
     for query in [format!("token={SECRET};force=true"), format!("force=true;token={SECRET}")] {
         let refused = deployment.delete(&format!("/workspaces/w1?{query}"), &[]).await;
         assert_eq!(refused.status, 400, "{refused:?}");
@@ -183,6 +186,7 @@ async fn sender_cannot_conceal_other_values_beside_a_credential() {
             "{refused:?}"
         );
     }
+
     let list = format!("{},production", jwt(1));
     let held =
         deployment.delete(&format!("/workspaces/w1?also={list}"), &[("x-also", &list)]).await;

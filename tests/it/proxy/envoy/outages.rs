@@ -124,13 +124,16 @@ async fn proxy_that_times_out_first_executes_nothing() {
     let short_timeout = Envoy::with(api.server.address, api.backend.address, &short).await;
     let held = api.envoy.delete("w1").await;
     api.alice.approve(&held.id()).await;
+
     let mut client = api.database.connect().await;
     let holder = client.transaction().await.unwrap();
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.unwrap();
+
     let late = short_timeout.delete("w1").await;
     assert_eq!(late.status, 503, "{late:?}");
     holder.rollback().await.unwrap();
+
     assert_eq!(api.backend.lines(), [] as [&str; 0]);
     let again = send_with_retries(&api.envoy, 1).await;
     assert_eq!(api.backend.executed().len(), usize::from(again == "200"), "{again}");

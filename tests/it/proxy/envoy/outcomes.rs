@@ -116,6 +116,7 @@ async fn no_path_variant_gets_around_a_denial(front: Front) {
 #[ignore = "needs Envoy"]
 async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
     let api = FrontedApi::new().await;
+
     for (line, key, again) in
         [("DELETE /workspaces/w1", "one", 409), ("POST /idempotent/w2", "\"two\"", 200)]
     {
@@ -123,15 +124,19 @@ async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
         let held = api.envoy.send(line, &key, "").await;
         assert_eq!(held.outcome(), HELD, "{held:?}");
         api.alice.approve(&held.id()).await;
+
         assert_eq!(api.envoy.send(line, &key, "").await.status, 200);
         let repeated = api.envoy.send(line, &key, "").await;
         assert_eq!(repeated.status, again, "{repeated:?}");
     }
+
     let expected = ["DELETE /workspaces/w1", "POST /idempotent/w2", "POST /idempotent/w2"];
     assert_eq!(api.backend.lines(), expected);
+
     let key = [("Idempotency-Key", "one")];
     let other = api.envoy.send("DELETE /workspaces/w3", &key, "").await;
     assert_eq!(other.status, 409, "the key is for another request: {other:?}");
+
     let two = [("Idempotency-Key", "two"), ("Idempotency-Key", "three")];
     assert_eq!(api.envoy.send("POST /idempotent/w2", &two, "").await.status, 400);
 }

@@ -102,14 +102,17 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(authority.address, server.address).await;
     let call = async || client_output(&python, &envoy).await;
+
     let shown = call().await;
     let (page, result) = shown.split_once('\n').unwrap();
     let (_, id) = page.rsplit_once("/approvals/").unwrap();
     assert!(page.starts_with("An approver must decide: Delete workspace p1."), "{page}");
     assert!(result.starts_with(&format!("Approval {id} is pending")), "{result}");
+
     authority.caller("alice").await.approve(id).await;
     assert_eq!(call().await, "deleted orders");
     assert_eq!(server.deleted.recv().await.as_deref(), Some("deleted orders in p1"));
+
     // The client is slow, and repeats the call after its approval was used.
     let late = json!({
         "jsonrpc": "2.0",

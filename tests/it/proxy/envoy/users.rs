@@ -93,6 +93,7 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
       requires: {{ requires_any: {{ requirements: [{{ provider_name: corp }}, {{ allow_missing: {{}} }}] }} }}"#
     );
     let (_database, server, backend, envoy) = gated_api("jwt:sub", &filter).await;
+
     let token = |user: &str| {
         let claims =
             json!({ "iss": "https://corp.example", "sub": user, "exp": 4_000_000_000_u64 });
@@ -103,12 +104,15 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
     let delete = async |token: &str| {
         envoy.send("DELETE /workspaces/w1", &[("authorization", token)], "").await
     };
+
     let held = delete(&sam).await;
     let alice = server.caller("alice").await;
     assert_eq!(alice.get(&held.id()).await.unwrap().on_behalf_of, "sam");
     alice.approve(&held.id()).await;
+
     assert_eq!(delete(&kim).await.outcome(), HELD, "it is not kim's");
     assert_eq!(delete(&sam).await.status, 200);
+
     let nobody = envoy.delete("w1").await;
     assert_eq!((nobody.status, &nobody.json()["approval_status"]), (403, &json!("refused")));
     assert_eq!(backend.executed().len(), 1);

@@ -41,6 +41,7 @@ async fn only_a_proxy_may_ask_and_every_error_is_403() {
     let database = Database::new().await;
     let api = ForwardAuthApi::on(&database.url, USERS).await;
     api.alice.approve(&check(&api, &[]).await.id()).await;
+
     for (changed, expected) in [
         (&[("authorization", "")][..], "403 unavailable"),
         (&[("authorization", "Bearer alice-token-for-tests")], "403 refused"),

@@ -236,10 +236,12 @@ async fn typed_call_and_envoy_check_agree_on_random_steps() {
     let mut outcomes = BTreeSet::new();
     let mut events = BTreeSet::<String>::new();
     let wanted = ["CONSUMED", "BUDGET_USED", "DENIED", "STOPPED", "RESULT_REPORTED"];
+
     for seed in 1..=20 {
         let (mut typed, mut envoy) = tokio::join!(Side::new(true), Side::new(false));
         let mut rng = Rng::with_seed(seed);
         let mut checks = Vec::new();
+
         for number in 0..STEPS {
             let step = step(&mut rng, &checks, typed.stop.is_some());
             let (one, other) = tokio::join!(typed.apply(step.clone()), envoy.apply(step.clone()));
@@ -249,11 +251,13 @@ async fn typed_call_and_envoy_check_agree_on_random_steps() {
                 checks.push((step, approval));
             }
         }
+
         assert_eq!(typed.events().await, envoy.events().await, "seed {seed}");
         events.extend(typed.events().await);
         if seed >= 2 && outcomes.len() == 5 && wanted.iter().all(|event| events.contains(*event)) {
             return;
         }
     }
+
     panic!("some outcomes or events were never reached: {outcomes:?} {events:?}");
 }

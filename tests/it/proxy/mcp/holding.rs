@@ -91,11 +91,13 @@ async fn approved_calls_take_turns_and_consume_only_in_their_turn() {
 async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
     let tools = GatedTools::new().await;
     let mut client = tools.around_cat(&[]);
+
     client.send(write(1, "a.txt")).await;
     client.send(write(2, "a.txt")).await;
     // It passes only after the first decisions about the calls before it.
     client.passes(&read(3)).await;
     tools.alice.approve(&tools.pending("a.txt").await.id).await;
+
     let mut replies = Vec::new();
     while replies.len() < 3 {
         let reply = client.receive().await;
@@ -104,6 +106,7 @@ async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
         }
         replies.push(reply.to_string());
     }
+
     let count = |words: &str| replies.iter().filter(|reply| reply.contains(words)).count();
     assert_eq!((count("tools/call"), count("was let through")), (1, 1), "{replies:?}");
     assert_eq!(tools.alice.listed().await.len(), 1);
@@ -160,8 +163,10 @@ async fn budget_counts_each_call_once() {
     let tools = GatedTools::with_policy(&(policy_text() + refunds)).await;
     let mut client = tools.around_cat(&["--wait", "0s"]);
     let refund = |id| call(id, "refund", json!({ "amount": 5 }));
+
     client.passes(&refund(1)).await;
     client.passes(&refund(2)).await;
+
     assert!(text(&client.exchange(refund(3)).await).contains("is pending"));
     assert!(text(&client.exchange(read(4)).await).contains("does not list the tool"));
 }
@@ -189,6 +194,7 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
         GatedTools::with_policy(&policy().add_key("backends.files.tools.5.namespace", "acme"))
             .await;
     let mut client = tools.around_cat(&["--wait", "0s"]);
+
     let held = client.exchange(write(1, "a.txt")).await;
     let namespace = "acme".to_owned();
     let approval_id = text(&held)[9..45].to_owned();
@@ -200,8 +206,10 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
     };
     let mut approvals = tools.alice.approvals.clone();
     approvals.decide(decision).await.unwrap();
+
     client.passes(&write(2, "a.txt")).await;
     client.passes(&response(2)).await;
+
     let request = GetApprovalRequest { namespace, approval_id };
     until_some("the success is reported", async || {
         let got = approvals.get_approval(request.clone()).await.unwrap().into_inner();
@@ -225,14 +233,18 @@ async fn approval_for_one_backend_does_not_work_for_another() {
     let tools = GatedTools::with_policy(&(policy_text() + &rules.concat())).await;
     let [mut staging, mut prod, mut unknown] = ["staging", "prod", "dev"]
         .map(|name| tools.around_cat(&["--wait", "0s", "--backend", name]));
+
     assert!(text(&staging.exchange(write(1, "a.txt")).await).contains("is pending"));
     tools.alice.approve(&tools.pending("staging").await.id).await;
+
     assert!(text(&prod.exchange(write(1, "a.txt")).await).contains("is pending"));
+
     let refused = unknown.exchange(write(1, "a.txt")).await;
     assert!(
         text(&refused).starts_with("This attempt was not executed")
             && text(&refused).contains("dev")
     );
+
     staging.passes(&write(2, "a.txt")).await;
 }
 
@@ -241,7 +253,9 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
     let tools = GatedTools::new().await;
     let mut client = tools.around_cat(&[]);
     let answer = |action| json!({ "jsonrpc": "2.0", "id": 7, "result": { "action": action } });
+
     client.passes(&answer("decline")).await;
+
     // `cat` returns the error that the server gets instead.
     let replaced = client.exchange(answer("accept")).await;
     assert_eq!((&replaced["id"], &replaced["result"]), (&json!(7), &Value::Null));
@@ -249,6 +263,7 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
         replaced["error"].to_string().contains("must not be a response to the server"),
         "{replaced}"
     );
+
     let allowed_tools = r#"
         [[backends.files.tools]]
         tool = "*"
@@ -302,8 +317,10 @@ async fn held_call_pauses_when_the_server_ignores_its_wait() {
     let token = Token::of("backend");
     let address = server.address.to_string();
     let mut client = Peer::start(wrapper(&address, &token, &["--wait", "2s"], &["cat"]));
+
     let held = client.exchange(write(1, "a.txt")).await;
     assert!(text(&held).contains("is pending"), "{held}");
+
     let page = numbers(admin).await.into_iter();
     let handled = page.filter(|(name, _)| name.starts_with("grpc_server_handled_total"));
     let calls: f64 = handled.map(|(_, count)| count).sum();
@@ -327,13 +344,16 @@ workspace_id = "w1"
 "#;
     let tools = GatedTools::with_policy(&(policy_text() + backend)).await;
     let mut client = tools.around_cat(&["--backend", "files"]);
+
     client.passes(&write(1, "a.txt")).await;
     client.passes(&read(2)).await;
     assert_eq!(tools.alice.listed().await, []);
+
     let delete = call(3, "delete", json!({ "path": "b.txt" }));
     client.send(&delete).await;
     tools.alice.approve(&tools.pending("b.txt").await.id).await;
     assert_eq!(client.receive().await, delete);
+
     // The wrapper checks a held call several times, which must not inflate the counts.
     let traffic = crate::proxy::observe::traffic(&tools.server.caller("viewer").await).await;
     let expected = ["1 approved", "1 held", "1 would_hold", "1 would_refuse unlisted_tool"];
@@ -356,6 +376,7 @@ reason = "it is a system file"
 "#;
     let tools = GatedTools::with_policy(&(policy_text() + backend)).await;
     let mut client = tools.around_cat(&["--backend", "files"]);
+
     for (refused, reason) in [
         (call(1, "format", json!({})), "the disk is shared"),
         (write(2, "passwd"), "it is a system file"),
@@ -367,6 +388,7 @@ reason = "it is a system file"
         );
         assert_eq!(response["result"]["isError"], true);
     }
+
     assert_eq!(tools.alice.listed().await, []);
 }
 
@@ -385,8 +407,10 @@ async fn held_call_says_how_many_approvals_it_has() {
     let policy = policy_text() + gated_tool;
     let tools = GatedTools::with_policy(&policy).await;
     let mut peer = tools.around_cat(&["--wait", "0s"]);
+
     let first = peer.exchange(call(1, "grant", json!({ "role": "admin" }))).await;
     assert!(!text(&first).contains("of 2 approvals"), "{first}");
+
     tools.alice.approve(&tools.pending("admin").await.id).await;
     let second = peer.exchange(call(2, "grant", json!({ "role": "admin" }))).await;
     assert!(text(&second).contains("It has 1 of 2 approvals."), "{second}");
@@ -400,6 +424,7 @@ async fn lost_response_names_the_approval_that_it_may_have_consumed() {
     let mut client = Peer::start(wrapper(&relay.address.to_string(), &tools.token, &[], &["cat"]));
     client.send(write(1, "a.txt")).await;
     let approval = tools.pending("a.txt").await;
+
     // The consumption waits for this lock, so that only its response is held back.
     let owner = tools.database.connect().await;
     let block = "SELECT pg_advisory_lock(7);
@@ -408,10 +433,12 @@ async fn lost_response_names_the_approval_that_it_may_have_consumed() {
         CREATE TRIGGER wait_for_test BEFORE UPDATE ON approval_authority.approvals
             FOR EACH ROW WHEN (NEW.state = 'CONSUMED') EXECUTE FUNCTION wait_for_test()";
     owner.batch_execute(block).await.unwrap();
+
     tools.alice.approve(&approval.id).await;
     tools.database.until_a_lock_is_waited_for().await;
     relay.pause(true);
     drop(owner);
+
     let refused = client.receive().await;
     let expected = format!("may have consumed approval {}", approval.id);
     assert!(text(&refused).contains(&expected), "{refused}");

@@ -122,6 +122,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
     fs::write(&file, "old").unwrap();
     let warning = "Warning: the server may ignore arguments that the tool's schema does not name: \
                    dry_run.\nfiles: MCP: the tool edit_file";
+
     for (id, flag, reason, content) in
         [(2, "dryRun", "files: MCP: the tool edit_file", "old"), (3, "dry_run", warning, "new")]
     {
@@ -131,6 +132,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
             .await;
         let approval = tools.pending(flag).await;
         assert_eq!(approval.reason, reason);
+
         tools.alice.approve(&approval.id).await;
         client.receive().await;
         assert_eq!(fs::read_to_string(&file).unwrap(), content, "{flag}");
@@ -148,10 +150,12 @@ async fn memory_server_keeps_all_writes_that_are_approved_together() {
         let entity = json!({ "name": name, "entityType": "person", "observations": [] });
         call(id, "create_entities", json!({ "entities": [entity] }))
     };
+
     for name in names {
         assert!(text(&client.exchange(create(1, name)).await).contains("is pending"));
         tools.alice.approve(&tools.pending(name).await.id).await;
     }
+
     let together: Vec<_> =
         (2..).zip(names).map(|(id, name)| create(id, name).to_string()).collect();
     client.send(together.join("\n")).await;
@@ -159,6 +163,7 @@ async fn memory_server_keeps_all_writes_that_are_approved_together() {
         let response = client.receive().await;
         assert_eq!(response["result"]["isError"], Value::Null, "{response}");
     }
+
     let graph = client.exchange(call(9, "read_graph", json!({}))).await;
     assert!(names.iter().all(|name| text(&graph).contains(name)), "{graph}");
 }

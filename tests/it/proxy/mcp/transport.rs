@@ -96,12 +96,14 @@ async fn lines_for_a_server_that_does_not_read_are_limited() {
     // the loop, the shell would keep a copy of the test's stderr open until then.
     let server = ["sh", "-c", "exec 2>/dev/null; while echo; do sleep 1; done"];
     let mut client = Peer::start(wrapper(NO_AUTHORITY, &token, &[], &server));
+
     let params = json!({ "a": "x".repeat(1536 * 1024) });
     for id in 1..=3 {
         client
             .send(json!({ "jsonrpc": "2.0", "id": id, "method": "ping", "params": params }))
             .await;
     }
+
     let refusal = until_some("a JSON line arrives", async || {
         serde_json::from_str::<Value>(&client.line().await).ok()
     });
@@ -148,14 +150,17 @@ async fn large_result_is_not_held_in_memory() {
     let token = Token::of("backend");
     let mut client = Peer::start(wrapper(NO_AUTHORITY, &token, &[], &["sh", "-c", &script]));
     let status = format!("/proc/{}/status", client.child.id().unwrap());
+
     let peak_kib = || -> usize {
         let status = std::fs::read_to_string(&status).unwrap();
         let peak = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next());
         peak.and_then(|kib| kib.parse().ok()).unwrap()
     };
+
     client.line().await;
     let before = peak_kib();
     client.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await;
+
     assert!(client.line().await.len() > RESULT_KIB * 1024);
     assert!(peak_kib() < before + RESULT_KIB / 2, "{before} KiB, then {}", peak_kib());
 }
@@ -164,6 +169,7 @@ async fn large_result_is_not_held_in_memory() {
 async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming() {
     let tools = GatedTools::new().await;
     let backend = tools.server.caller("backend").await;
+
     let check = async |approval_id: &str, request_id: &str, consume| {
         let request = CheckToolCallRequest {
             backend: "files".to_owned(),
@@ -177,9 +183,11 @@ async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming
         let response = backend.tool_calls.clone().check_tool_call(request).await;
         response.unwrap().into_inner().outcome()
     };
+
     assert_eq!(check("", "", true).await, Pending);
     let id = tools.alice.approve(&tools.pending("a.txt").await.id).await.id;
     assert_eq!(check("", "", false).await, Ready);
+
     for (request_id, consume, expected) in [
         ("r1", true, Allowed),
         ("r1", true, Allowed),

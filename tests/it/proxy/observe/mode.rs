@@ -56,6 +56,7 @@ async fn stop_applies_to_every_path_variant() {
     admin.put_workspace("team", "").await.unwrap();
     admin.put_workspace("w1", "team").await.unwrap();
     let lines = [DELETE, "DELETE //workspaces/w1", "DELETE /workspaces/w2", "GET /workspaces/w1"];
+
     for (workspace, requester, expected) in [
         ("team", "", ["stopped", "stopped", "pass", "pass"]),
         ("*", "sam", ["stopped"; 4]),
@@ -65,12 +66,14 @@ async fn stop_applies_to_every_path_variant() {
         let id = alice.stop(workspace, requester).await.unwrap();
         eventually("the server has seen the stop", async || check(&proxy, DELETE).await != "pass")
             .await;
+
         for (line, expected) in lines.into_iter().zip(expected) {
             assert_eq!(check(&proxy, line).await, expected, "{workspace} {requester} {line}");
         }
         assert_eq!(check(&proxy, "DELETE /workspaces/w1.json").await, "stopped", "{workspace}");
         let of_kim = outcome(&check_with(&proxy, DELETE, &[], &[("user", "kim")]).await);
         assert_eq!(of_kim == "pass", requester == "sam", "{workspace} {requester}");
+
         alice.resume(&id).await.unwrap();
         eventually("the server has seen the resume", async || {
             check(&proxy, DELETE).await != "stopped"

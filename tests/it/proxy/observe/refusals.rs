@@ -24,9 +24,11 @@ async fn refusals_are_waived_when_observed_and_give_their_reason_when_enforced()
         ("DELETE /workspaces/prod", "not in production"),
         ("DELETE /workspaces/PROD.json", "not in production"),
     ];
+
     for (line, _) in refused {
         assert_eq!(check(&proxy, line).await, "pass", "{line}");
     }
+
     server.reload(&(enforcing() + REFUSALS), &tokens_text()).await;
     for (line, reason) in refused {
         let response = check_with(&proxy, line, &[], &[]).await;
@@ -37,6 +39,7 @@ async fn refusals_are_waived_when_observed_and_give_their_reason_when_enforced()
         assert!(denied.body.contains(&message), "{}", denied.body);
         assert_eq!(denied.status.map(|status| status.code), Some(403));
     }
+
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
     let expected =
         ["1 refused policy", "1 would_refuse policy", "2 refused policy", "2 would_refuse policy"];

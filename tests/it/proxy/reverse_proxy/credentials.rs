@@ -80,6 +80,7 @@ async fn request_without_the_client_token_gets_401_and_is_not_checked() {
     let files = Files::new();
     let proxy = files.proxy(&api).await;
     let basic = |pair: &str| format!("Basic {}", STANDARD.encode(pair));
+
     for headers in [
         &[][..],
         &[("authorization", "Bearer secret-one")],
@@ -93,6 +94,7 @@ async fn request_without_the_client_token_gets_401_and_is_not_checked() {
         assert!(answer.headers.contains("www-authenticate: basic"), "Git needs it");
     }
     assert!(api.alice.listed().await.is_empty());
+
     for header in [
         ("authorization", &*format!("token {TOKEN}")),
         ("authorization", &*format!("Token token={TOKEN}")),
@@ -112,6 +114,7 @@ async fn sighup_reloads_both_files_also_for_waiting_requests() {
     let mut proxy = files.proxy(&api).await;
     let rotated = "Authorization: Bearer secret-two";
     let new_token = "another-token-for-tests";
+
     for (headers, token, logged, status, sent) in [
         ("secret-two", new_token, "kept the old", 200, "Bearer secret-one"),
         (rotated, TOKEN, "reloaded", 200, "Bearer secret-two"),
@@ -125,15 +128,18 @@ async fn sighup_reloads_both_files_also_for_waiting_requests() {
             assert!(!until(&mut proxy.log, logged).await.concat().contains("secret"));
             api.alice.approve(&api.alice.listed().await[0].id).await;
         });
+
         assert_eq!(answer.status, status, "{headers}");
         assert_eq!(api.backend.last().headers()["authorization"], sent);
     }
+
     assert_eq!(proxy.send("GET /", &[("authorization", new_token)], "").await.status, 200);
 }
 
 #[tokio::test]
 async fn proxy_does_not_start_with_unsafe_headers_or_without_a_client_token() {
     let files = Files::new();
+
     let error = async |has_token: bool| {
         let mut proxy = approvalctl();
         proxy.args([
@@ -154,12 +160,15 @@ async fn proxy_does_not_start_with_unsafe_headers_or_without_a_client_token() {
         assert!(!output.status.success() && !error.contains("secret"), "{error}");
         error
     };
+
     assert!(error(false).await.contains("--client-token-file"));
+
     let reserved = "Host Content-Length Transfer_Encoding Connection Upgrade Expect Content-Type \
         X-HTTP-Method-Override X-Original-URL X-Forwarded-Host Idempotency_Key X-Approval-Id X.User";
     let lines: Vec<_> = reserved.split(' ').map(|name| format!("{name}: secret\n")).collect();
     files.write(&lines.concat(), TOKEN);
     assert_eq!(error(true).await.matches("must not set").count(), lines.len());
+
     for (headers, token, expected) in [
         ("", TOKEN, "lists no headers"),
         ("Bearer secret", TOKEN, "line 1 must have the form"),

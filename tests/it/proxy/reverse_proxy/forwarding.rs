@@ -19,6 +19,7 @@ fn chunks(body: &str) -> String {
 async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
     let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
+
     for target in ["/files/a%20b/%7e%2b~+(1)/c/?b=%2f&a='", "/files/a?"] {
         let headers = [
             ("Connection", "X-Private, Upgrade"),
@@ -37,6 +38,7 @@ async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
         let answer = proxy.send(&format!("PUT {target}"), &headers, "text").await;
         assert_eq!((answer.status, &*answer.body), (200, "done"), "{answer:?}");
         assert!(!answer.headers.contains("content-type"), "{answer:?}");
+
         let got = api.backend.last();
         assert_eq!((got.uri().to_string(), &got.body()[..]), (target.to_owned(), &b"text"[..]));
         let headers = got.headers().iter().map(|(name, value)| format!("{name}: {value:?}"));
@@ -58,11 +60,14 @@ async fn authority_sees_the_headers_and_the_host_that_the_backend_gets() {
     let proxy = api.proxy_to(api.backend.address, &hosts).await;
     let dry_run = ("x-dry-run", "true");
     api.alice.approve(&proxy.send(DELETE, &[dry_run], "").await.id()).await;
+
     let stripped = proxy.send(DELETE, &[dry_run, ("connection", "x-dry-run")], "").await;
     assert_eq!(stripped.outcome(), HELD);
+
     let elsewhere = proxy.send("DELETE http://other/workspaces/w1", &[dry_run], "").await;
     assert_eq!(elsewhere.outcome(), HELD);
     assert_eq!(api.backend.count(), 0);
+
     api.alice.approve(&elsewhere.id()).await;
     assert_eq!(proxy.send("DELETE http://other/workspaces/w1", &[dry_run], "").await.status, 200);
     let got = api.backend.last();
@@ -102,13 +107,16 @@ async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
     let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let put = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 4\r\n\r\ntext";
+
     for option in [&[][..], &["--backend-reads-bodies"]] {
         let proxy = api.proxy_to(backend.address(), &[&["--user", "a"], option].concat()).await;
+
         let mut client = proxy.open(put).await;
         let (mut server, head) = backend.accept("text").await;
         assert_eq!(head.contains("connection: close"), option.is_empty());
         server.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone").await.unwrap();
         read_until(&mut client, "done").await;
+
         client.write_all(request("GET /next").as_bytes()).await.unwrap();
         if option.is_empty() {
             assert_eq!(read_to_close(&mut server).await, "");
@@ -124,6 +132,7 @@ async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
 async fn tunnels_and_ambiguous_requests_are_refused() {
     let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
+
     for (line, headers, body) in [
         ("CONNECT api:443", &[][..], ""),
         ("CONNECT /files/a", &[], ""),
@@ -140,6 +149,7 @@ async fn tunnels_and_ambiguous_requests_are_refused() {
         );
     }
     assert_eq!(api.backend.count(), 0);
+
     assert_eq!(proxy.send("GET /101", &[], "").await.outcome(), "502 backend_failed");
 }
 
@@ -208,6 +218,7 @@ async fn upload_and_response_flow_before_they_end() {
 async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
     let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
+
     for (workspace, status, result) in [
         ("204", 204, proto::OperationResult::Succeeded),
         ("404", 404, proto::OperationResult::Failed),
@@ -221,6 +232,7 @@ async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
         assert_eq!(api.alice.until_reported(&id).await, result, "{line}");
     }
     assert_eq!(api.backend.count(), 5);
+
     // The second one fails on a connection from the pool.
     assert_eq!(proxy.send("GET /a", &[], "").await.status, 200);
     assert_eq!(proxy.send("GET /broken", &[], "").await.status, 502);

@@ -239,12 +239,14 @@ async fn result_of_an_approved_call_is_its_grpc_status() {
         (DELETE, "half 5", Code::NotFound, OperationResult::Unknown),
         (DELETE, "13", Code::Internal, OperationResult::Unknown),
     ];
+
     for (method, message, code, result) in cases {
         let id = client.approve(&api, method, message).await;
         let got = client.call(method, message).await;
         assert_eq!(got.map_or_else(|status| status.code(), |_| Code::Ok), code, "{message}");
         assert_eq!(api.alice.until_reported(&id).await, result, "{message}");
     }
+
     let again = client.call(DELETE, "done").await.unwrap_err();
     assert_eq!((again.code(), backend.calls().len()), (Code::FailedPrecondition, cases.len()));
 }

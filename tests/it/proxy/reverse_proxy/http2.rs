@@ -183,6 +183,7 @@ async fn to_http2_sends_all_requests_over_one_connection() {
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--to-http2", "--keep-host", "api"];
     let proxy = api.proxy_to(backend.address(), &arguments).await;
+
     tokio::spawn(async move {
         let (socket, _) = backend.0.accept().await.unwrap();
         let service = service_fn(|request: Request<Incoming>| async move {
@@ -193,8 +194,10 @@ async fn to_http2_sends_all_requests_over_one_connection() {
             .serve_connection(TokioIo::new(socket), service)
             .await
     });
+
     let answer = proxy.send("GET http://api/a?b=%2f", &[], "").await;
     assert!(answer.headers.contains("x-uri: http://api/a?b=%2f"), "{answer:?}");
+
     let response = Http2::connect(&proxy).await.send("GET /c", &[("host", "other")], b"").await;
     assert_eq!(response.headers()["x-uri"], "http://api/c");
     assert_eq!(response.headers()["x-headers"], "1", "only `te`");

@@ -159,15 +159,18 @@ async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_p
     let mut proxy = api.proxy_to(unused_address(), &arguments).await;
     let admin = admin_of(&mut proxy.log).await;
     let idempotent = "DELETE /idempotent/w1";
+
     for (line, headers) in [(DELETE, &[][..]), (DELETE, &[KEY]), (idempotent, &[])] {
         let id = api.approve(&proxy, line).await;
         assert_eq!(proxy.send(line, headers, "").await.outcome(), "502 not_sent");
         assert_not_sent(&api, &id).await;
     }
+
     let id = api.approve(&proxy, idempotent).await;
     let answer = proxy.send(idempotent, &[("idempotency-key", "k2")], "").await;
     assert_eq!(answer.outcome(), "502 not_sent");
     assert_eq!(numbers(admin).await["approval_proxy_approvals_in_doubt_total"], 1.0);
+
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
     proxy.child.wait().await.unwrap();
@@ -274,6 +277,7 @@ async fn connect_stream_and_cancelled_call_have_an_unknown_result() {
     use proto::OperationResult::{Failed, Succeeded, Unknown};
     let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
+
     for (content_type, status, expected) in [
         ("application/connect+proto", 200, Unknown),
         ("Application/Connect+Proto", 200, Unknown),
@@ -286,6 +290,7 @@ async fn connect_stream_and_cancelled_call_have_an_unknown_result() {
         let headers = [("content-type", content_type)];
         let id = proxy.send(&line, &headers, "\0\0\0\0\0").await.id();
         api.alice.approve(&id).await;
+
         assert_eq!(proxy.send(&line, &headers, "\0\0\0\0\0").await.status, status);
         assert_eq!(api.alice.until_reported(&id).await, expected, "{content_type} {status}");
     }

@@ -36,8 +36,10 @@ async fn approval_belongs_to_the_user_in_the_header() {
     let proxy = api.proxy_to(api.backend.address, &["--user-header", HEADER]).await;
     let sam = (HEADER, "sam");
     let kim = (HEADER, "kim");
+
     let held = proxy.send(DELETE, &[sam], "").await;
     assert_eq!(api.alice.approve(&held.id()).await.on_behalf_of, "sam");
+
     assert_eq!(proxy.send(DELETE, &[kim], "").await.outcome(), HELD);
     for headers in [
         &[][..],
@@ -51,8 +53,10 @@ async fn approval_belongs_to_the_user_in_the_header() {
         }
     }
     assert_eq!(api.backend.count(), 0);
+
     assert_eq!(proxy.send(DELETE, &[sam], "").await.status, 200);
     assert_eq!(api.backend.last().headers()[HEADER], "sam");
+
     let small = proxy.send("POST /refunds/w1?amount=5", &[sam], "").await;
     assert_eq!(small.status, 200, "a case need not name the header: {small:?}");
 }
@@ -71,6 +75,7 @@ async fn proxy_does_not_start_without_a_user_or_with_a_path() {
             .args(arguments)
             .output()
             .await;
+
         let output = output.unwrap();
         let why = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && why.contains(expected), "{why}");
@@ -94,15 +99,18 @@ async fn hash_of_a_secret_differs_between_senders_but_a_denial_covers_all() {
         action = 'secret_write'
 ";
     let api = ReverseProxyApi::with(&(crate::server::policy_text() + route), &config).await;
+
     let send = async |user| {
         let proxy = api.proxy_to(api.backend.address, &["--user", user]).await;
         proxy
             .send("PUT /w1", &[("Content-Type", "application/json")], r#"{"password":"4711"}"#)
             .await
     };
+
     let first = api.alice.get(&send("sam").await.id()).await.unwrap();
     let second = api.alice.get(&send("kim").await.id()).await.unwrap();
     assert_ne!(first.request_hash, second.request_hash);
+
     api.alice.deny(&first.id).await;
     assert_eq!(send("lee").await.outcome(), "403 denied");
 }

@@ -121,6 +121,7 @@ async fn approval_is_not_consumed_for_a_client_that_has_gone() {
 async fn disconnect_ends_the_wait_whatever_follows_the_request() {
     let (api, admin) = gated_api().await;
     let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
+
     for more in ["\r\n".to_owned(), request("GET /"), "x".repeat(300_000)] {
         for (at_once, later) in [(&*more, ""), ("", &*more)] {
             let mut client = proxy.open(&(request(DELETE) + at_once)).await;
@@ -130,11 +131,13 @@ async fn disconnect_ends_the_wait_whatever_follows_the_request() {
             until_waiting(admin, 0).await;
         }
     }
+
     // A client that stays gets its response, and has to send the pipelined request again.
     let mut client = proxy.open(&(request(DELETE) + "\r\n")).await;
     until_waiting(admin, 1).await;
     client.write_all(request("GET /").as_bytes()).await.unwrap();
     api.alice.approve(&api.alice.listed().await[0].id).await;
+
     let response = read_to_close(&mut client).await;
     assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"));
     assert_eq!(api.backend.count(), 1);

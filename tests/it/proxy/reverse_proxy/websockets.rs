@@ -59,6 +59,7 @@ async fn websocket_is_tunnelled_until_the_grace_period_ends() {
 async fn nothing_is_tunnelled_without_a_route_and_the_backends_consent() {
     let (api, backend) = gated_api().await;
     let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
+
     for head in [
         upgrade("GET /other HTTP/1.1", "websocket"),
         upgrade("GET /socket HTTP/1.1", "h2c"),
@@ -74,6 +75,7 @@ async fn nothing_is_tunnelled_without_a_route_and_the_backends_consent() {
         server.write_all(switch("websocket").as_bytes()).await.unwrap();
         assert!(read_until(&mut client, "\r\n\r\n").await.contains(" 502 "), "{head}");
     }
+
     // What follows the handshake is checked as a request of its own.
     let head = upgrade("GET /socket HTTP/1.1", "websocket") + &request("POST /unlisted");
     for response in [switch("h2c"), "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n".to_owned()] {

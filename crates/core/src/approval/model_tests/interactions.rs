@@ -470,6 +470,7 @@ proptest! {
     ) {
         let mut system = System::new(quorum, &[]);
         let mut steps = Vec::new();
+
         for (kind, choice) in choices {
             let mut calls = system.calls();
             calls.extend([Deploy(0, WithKey), Deploy(0, WithKeyAndNoBudget), Deploy(1, BackendForSam)]);
@@ -480,10 +481,12 @@ proptest! {
                 3 if is_stopped || choice.index(4) == 0 => StopOrResume,
                 _ => Tick,
             };
+
             steps.push(step);
             system = system.after(step);
             prop_assert_eq!(system.observer.violation, None, "after {:?}", steps);
         }
+
         prop_assert!(system.obeys_refusals(), "after {:?}", steps);
     }
 }

@@ -119,10 +119,12 @@ fn no_order_of_approvals_makes_a_request_impossible_to_complete() {
             teams.extend(PERSONS[second..].iter().map(|carol| [*alice, *bob, *carol]));
         }
     }
+
     for team in teams {
         let members = ["alice", "bob", "carol"].into_iter().zip(team);
         let commands = Vec::from_iter(members.flat_map(|(name, one)| approvals_of(name, one)));
         let persons = team.map(|person| groups(&person.concat()));
+
         for places in PLACES.map(groups) {
             let pending = Approval::example().with_request(|request| {
                 request.approvals_required = 3;

@@ -329,6 +329,7 @@ mod tests {
             ("agent 7 of Sam (via chat)", &["Agent  7 of sam"], &["sam", "7", "agent 7 of kim"]),
             ("山田太郎", &["山田太郎さん"], &["山田"]),
         ];
+
         for (stopped, reached, others) in table {
             for (who, expected) in
                 reached.iter().map(|one| (one, true)).chain(others.iter().map(|one| (one, false)))
@@ -351,6 +352,7 @@ mod tests {
             aliases: vec![Alias::parse("sj@corp.example").unwrap()],
         };
         let people = People::new(vec![sam], Vec::new());
+
         for stopped in ["tokens:sam", "corp:00u1", "samantha jones", "sj", "00u1"] {
             for (requester, on_behalf_of, expected) in [
                 ("tokens:sam", "", true),
@@ -366,6 +368,7 @@ mod tests {
                 assert_eq!(is_reached, expected, "{stopped}: {requester} {on_behalf_of}");
             }
         }
+
         assert!(!reaches(&people, "sj", "tokens:backend", "agent 00u1 of kim"));
         assert!(!reaches(&people, "sj@other.example", "tokens:sam", ""));
     }
@@ -384,9 +387,11 @@ mod tests {
             ("spiffe://x.example/sa/agent", "spiffe://x.example/sa/agent"),
         ] {
             let target = Target::new(&OnBehalfOf::parse(stopped).unwrap(), &People::default());
+
             let principal = Principal::parse("corp:9").unwrap();
             let actor = Actor { principal, alias: Alias::parse(alias).ok() };
             let keys = target.keys();
+
             let is_found = alias_keys(&actor).iter().any(|key| keys.contains(key));
             assert_eq!(is_found, target.reaches(&actor, None), "{stopped}: {alias}");
         }

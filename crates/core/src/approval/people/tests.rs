@@ -54,9 +54,11 @@ fn a_person_is_found_however_a_backend_writes_the_name() {
     ] {
         assert!(mentions(&nobody, text, "tokens:alice"), "{text}");
     }
+
     for text in ["bob", "alice2", "malice", "tokens:bob", "élalice"] {
         assert!(!mentions(&nobody, text, "tokens:alice"), "{text}");
     }
+
     for (text, subject) in [
         ("jose\u{301}", "José"),
         ("Sam  Smith", "sam.smith"),
@@ -79,12 +81,14 @@ fn is_name_of_requires_an_exact_and_unambiguous_name() {
     let is = |people: &People, text: &str, principal: &str| {
         people.is_name_of(&OnBehalfOf::parse(text).unwrap(), &actor(principal))
     };
+
     for text in ["sam@corp.example", "Sam@corp.example", "corp:sam@corp.example"] {
         assert!(is(&nobody, text, "corp:sam@corp.example"), "{text}");
     }
     for text in ["sam", "for sam@corp.example", "tokens:sam@corp.example", "agent of sam"] {
         assert!(!is(&nobody, text, "corp:sam@corp.example"), "{text}");
     }
+
     for text in ["Alice", "a.smith@corp.example", "asmith", "corp:00u1abcd"] {
         assert!(is(&people(), text, "tokens:asmith"), "{text}");
     }
@@ -102,6 +106,7 @@ fn the_exact_name_of_a_listed_person_means_no_other() {
     let miller = person("Dave Miller", &["corp:dave.miller@corp.example", "partner:dm"]);
     let dave = person("dave", &["tokens:dave", "tokens:dm"]);
     let people = People::new(vec![miller.clone(), dave], Vec::new());
+
     for text in ["dave.miller@corp.example", "DAVE MILLER", "corp:dave.miller@corp.example"] {
         assert!(!mentions(&people, text, "tokens:dave"), "{text}");
         assert!(mentions(&people, text, "corp:dave.miller@corp.example"), "{text}");
@@ -110,8 +115,10 @@ fn the_exact_name_of_a_listed_person_means_no_other() {
         let alone = People::new(vec![miller.clone()], Vec::new());
         assert!(mentions(&alone, text, "tokens:dave"), "{text}");
     }
+
     assert!(!people.may_mean("dave miller", &actor("tokens:dave")));
     assert!(people.may_mean("dave miller", &actor("other:dave")));
+
     for text in ["dave.miller", "dave.miller@corp.example, dave", "dm", "dave (Dave Miller)"] {
         assert!(mentions(&people, text, "tokens:dave"), "{text}");
     }
@@ -152,6 +159,7 @@ fn principals_that_share_a_name_are_one_person() {
         ("matrix:@alice:corp.example", "matrix:@bob:corp.example", false),
     ] {
         let one = &actor_with_alias(one);
+
         let other = &actor_with_alias(other);
         for (one, other) in [(one, other), (other, one)] {
             assert_eq!(
@@ -174,6 +182,7 @@ fn only_the_policy_distinguishes_people_with_the_same_name() {
         aliases: Vec::new(),
     };
     let people = People::new([people().listed, vec![alison]].concat(), Vec::new());
+
     for (one, other, are_same_person) in [
         ("tokens:asmith", "corp:00u1abcd", true),
         ("tokens:asmith", "other:7 A.Smith@corp.example", true),
@@ -191,6 +200,7 @@ fn only_the_policy_distinguishes_people_with_the_same_name() {
             "{one} {other}"
         );
     }
+
     assert!(people.is_contradictory(&actor_with_alias("partner:alice a.smith@corp.example")));
     // The subject of a listed principal is not an alias.
     assert!(!people.is_contradictory(&actor_with_alias("partner:alice asmith")));

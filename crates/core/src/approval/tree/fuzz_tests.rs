@@ -76,6 +76,7 @@ proptest! {
         let mut backend = Tree::default();
         let mut mirror = Tree::default();
         let mut retries = Vec::new();
+
         for (id, kind, delivery) in &history {
             if send(&mut backend, id, kind).is_err() {
                 continue;
@@ -90,9 +91,11 @@ proptest! {
             // Once the trees differ, the mirror refuses some calls.
             let _ = send(&mut mirror, id, kind);
         }
+
         for (id, kind) in retries {
             let _ = send(&mut mirror, id, kind);
         }
+
         prop_assert_eq!(reconcile(&mut mirror, &backend), Ok(()));
         prop_assert_eq!(rows(&mirror), rows(&backend));
     }

@@ -81,6 +81,7 @@ mod tests {
             max_lifetime: SignedDuration::MAX,
             keys: Keys::Static(keys.clone()),
         }]);
+
         let before = Timestamp::MIN;
         let expires = Timestamp::UNIX_EPOCH;
         let identity = Identity::new(Principal::parse("corp:sam").unwrap(), Some(expires));
@@ -91,6 +92,7 @@ mod tests {
             let verified = Verified { identity: identity.clone(), key };
             issuers.verified.insert(Sha256::digest(token).into(), Arc::new(verified));
         }
+
         assert!(issuers.authenticate("a.b.c", before).await.is_ok());
         for (token, now) in [("a.b.c", expires), ("d.e.f", before), ("a.b.x", before)] {
             assert!(issuers.authenticate(token, now).await.is_err(), "{token}");

@@ -102,9 +102,11 @@ fn parts() -> impl Strategy<Value = TokenPart> {
 fn modified_token_is_refused() {
     let valid = valid();
     let issuers = issuers(published().as_bytes()).unwrap();
+
     for token in &valid {
         assert!(authenticated(&issuers, token).is_some());
     }
+
     let cases = ([parts(), parts(), parts()], few_mutations());
     run("tokens", &["admitted", "refused"], cases, |(parts, mutations)| {
         let part = |(at, part): (usize, TokenPart)| match part {
@@ -114,6 +116,7 @@ fn modified_token_is_refused() {
         };
         let parts: Vec<String> = parts.into_iter().enumerate().map(part).collect();
         let token = mutate_text(&parts.join("."), &mutations);
+
         let authenticated = authenticated(&issuers, &token).is_some();
         prop_assert_eq!(authenticated, valid.contains(&token), "{}", token);
         Ok(if authenticated { "admitted" } else { "refused" })
@@ -227,15 +230,19 @@ fn signed_token_is_accepted_only_with_valid_header_and_claims() {
         ("sub", json!("alice")),
         ("groups", json!(["g"])),
     ]);
+
     run("signed tokens", &["admitted", "refused"], (header, claims), |((header, crit), claims)| {
         let header = [header, crit.map(|crit| ("crit", crit)).into_iter().collect()].concat();
         let token = signed_by(&ED25519_KEY, &object(&header), &object(&claims));
         let is_short_enough = token.len() <= MAX_TOKEN_BYTES;
+
         let identity = authenticated(&issuers, &token);
         let should = is_short_enough && should_be_admitted(&header, &claims);
         prop_assert_eq!(identity.is_some(), should, "{:?} {:?}", header, claims);
+
         let forged = signed_by(&UNTRUSTED_KEY, &object(&header), &object(&claims));
         prop_assert_eq!(authenticated(&issuers, &forged), None, "a stranger's");
+
         let Some(identity) = identity else { return Ok("refused") };
         let subject = one(&claims, "sub").and_then(Value::as_str).unwrap();
         prop_assert_eq!(identity.principal.as_str(), format!("corp:{subject}"));
@@ -264,6 +271,7 @@ fn corrupted_key_set_accepts_no_forged_token() {
         .into_iter()
         .map(|header| signed_by(&UNTRUSTED_KEY, header, &claims))
         .collect();
+
     run("sets of keys", &["read", "refused"], mutations(), |mutations| {
         let Ok(issuers) = issuers(&mutate(published.as_bytes(), &mutations)) else {
             return Ok("refused");

@@ -48,6 +48,7 @@ fn mutated_cursor_is_unchanged_or_invalid() {
     run("cursors", &["the same", "refused"], (cursors(), mutations()), |(cursor, mutations)| {
         let text = cursor.encode();
         prop_assert_eq!(Cursor::decode(&text, &cursor.namespace), Ok(cursor.clone()));
+
         let mutate = mutate_text(&text, &mutations);
         match Cursor::decode(&mutate, &cursor.namespace) {
             Ok(read) => {
@@ -72,6 +73,7 @@ fn forged_cursor_is_canonical_and_stays_within_the_log() {
         }),
         1 => vec(any::<u8>(), 0..120),
     ];
+
     let cases = (made_up, logs(), prop_oneof![Just(None), (0..3i64).prop_map(Some)]);
     run(
         "cursors made up",
@@ -84,6 +86,7 @@ fn forged_cursor_is_canonical_and_stays_within_the_log() {
             else {
                 return Ok("refused");
             };
+
             prop_assert_eq!(cursor.encode(), text);
             if cursor.check_against(&log, there).is_err() {
                 return Ok("of no log");

@@ -65,15 +65,18 @@ proptest! {
             format!("\n[[actions.refund.cases]]\nwhen = {when:?}\n{terms}\n")
         });
         let policy = parse(&format!("{ACTION}{}", written.collect::<String>())).unwrap();
+
         let mut context = Map::from_iter([("amount".to_owned(), amount.clone()), ("currency".to_owned(), currency.clone())]);
         if let Some(name) = missing {
             context.remove(name);
         }
+
         let required = policy.requirement(&refund(context), None, &Text::empty(), None);
         let (Some(amount), Some(currency), None) = (amount.as_f64(), currency.as_str(), missing) else {
             prop_assert!(matches!(required, Err(Error::Invalid(_))), "{required:?}");
             return Ok(());
         };
+
         let expected = cases.iter().find(|(_, holds, _)| holds(amount, currency));
         let expected = expected.filter(|(when, ..)| *when != UNKNOWN);
         match (required.unwrap(), expected.map(|(_, _, required)| *required)) {
@@ -99,6 +102,7 @@ fn allow_case_does_not_match_a_context_with_unread_fields() {
         let context = context.as_object().cloned().unwrap();
         parse(&text).unwrap().requirement(&refund(context), None, &Text::empty(), None).unwrap()
     };
+
     let small = "when = \"context.currency == 'EUR' && context.amount <= 20\"";
     let others = format!("{small}\nextra_fields = [\"order\"]");
     let sandbox = "when = \"workspace == 'w1'\"";
@@ -108,6 +112,7 @@ fn allow_case_does_not_match_a_context_with_unread_fields() {
         context[name] = 5000.into();
         context
     };
+
     for (case, context, is_allowed) in [
         (small, plain.clone(), true),
         (small, with("amount_each"), false),
@@ -139,6 +144,7 @@ fn case_with_zero_approvals_gets_one_error_that_suggests_allow() {
 #[test]
 fn stricter_or_contradictory_cases_are_rejected() {
     let small = "when = \"context.amount <= 20\"\n";
+
     for (case, why) in [
         (small.to_owned(), "either allow = true"),
         (format!("{small}allow = true\napprovals_required = 1"), "either allow = true"),
@@ -160,6 +166,7 @@ fn stricter_or_contradictory_cases_are_rejected() {
             parse(&format!("{ACTION}\n[[actions.refund.cases]]\n{case}\n")).expect_err(&case);
         assert!(errors.iter().any(|error| error.message.contains(why)), "{case}: {errors:?}");
     }
+
     for (text, why) in [
         ("[actions.a]\napprovers_from = [\"corp:a\", \"corp:b\"]", "more entries"),
         ("[defaults]\nfields = { a = \"string\" }", "belong to one action"),

@@ -323,6 +323,7 @@ fn only_version_1_is_supported() {
 fn incomplete_or_contradictory_route_is_rejected() {
     const DELETE: &str = "request = \"DELETE /w/{workspace_id}\"";
     const ACTION: &str = "action = \"delete_workspace\"";
+
     for (keys, words) in [
         (&[DELETE][..], "set either an action or allow = true"),
         (&[DELETE, ACTION, "allow = true"], "set either an action or allow = true"),

@@ -145,6 +145,7 @@ fn every_rule_key_is_parsed() {
         fields: FieldTypes::new(),
         cases: Vec::new(),
     };
+
     assert_eq!(rule(FULL_POLICY, "deploy"), expected);
 }
 
@@ -281,6 +282,7 @@ fn changing_a_setting_changes_the_digest() {
         ("\"ws-2\"", "\"ws-3\""),
         ("actions = [\"deploy\"]", "actions = [\"*\"]"),
     ];
+
     let mut digests = HashSet::from([policy(FULL_POLICY).digest().to_owned()]);
     for (before, after) in changes {
         let changed = FULL_POLICY.replace(before, after);

@@ -53,6 +53,7 @@ fn highlight_is_inherited_unless_the_action_sets_it() {
 #[test]
 fn each_presentation_error_is_reported() {
     let decimals = ", decimals = { eur = 2, JPY = 0 }";
+
     for (right, wrong, message) in [
         (decimals, "", "set either decimals"),
         (decimals, ", decimals = { EUR = 2 }, major_units = true", "set either decimals"),

@@ -19,8 +19,10 @@ fn once() -> Count {
 fn observed_backend_takes_the_same_decision_and_waives_it() {
     let observed = policy(POLICY);
     let enforced = policy(&POLICY.replace("observe", "enforce"));
+
     assert_ne!(observed.digest(), enforced.digest());
     assert_ne!(observed.digest(), enforcing("#delete").digest());
+
     for (line, outcome) in [
         ("DELETE /api/repos/a/b", TrafficOutcome::WouldHold),
         ("DELETE //api/repos/a/b", TrafficOutcome::WouldRefuse),
@@ -43,6 +45,7 @@ fn observed_backend_takes_the_same_decision_and_waives_it() {
 #[test]
 fn only_readings_of_an_enforced_route_are_not_waived() {
     let policy = enforcing("#delete");
+
     for (line, is_waived) in [
         ("DELETE /api/repos/a/b", false),
         ("DELETE //api/repos/a/b", false),
@@ -65,6 +68,7 @@ fn only_readings_of_an_enforced_route_are_not_waived() {
     ] {
         assert_eq!(decide(&policy, line).decision.is_waived(), is_waived, "{line}");
     }
+
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, header, body, is_waived) in [
         ("GET /api/repos/a/b", ("x-http-method-override", "DELETE"), "", false),
@@ -82,6 +86,7 @@ fn only_readings_of_an_enforced_route_are_not_waived() {
 #[test]
 fn only_readings_of_an_enforced_tool_are_not_waived() {
     let policy = enforcing("#tool");
+
     for (name, is_waived) in [
         ("drop_table", false),
         ("DROP_TABLE", false),
@@ -101,6 +106,7 @@ fn only_readings_of_an_enforced_tool_are_not_waived() {
             assert_eq!(routed.decision.is_waived(), is_waived, "{line} {name}");
         }
     }
+
     let batch = format!("[{}]", call("drop_table"));
     for line in ["STDIO -", "POST /mcp", "POST //mcp", "PUT /other"] {
         assert!(!decide_with(&policy, line, &[], &batch).decision.is_waived(), "{line}");

@@ -16,11 +16,13 @@ fn websocket_needs_its_route_or_a_backend_that_enforces_nothing() {
     let observed = POLICY.to_owned() + SOCKETS;
     let enforced = observed.replace("observe", "enforce");
     let [route, tool] = ["#delete", "#tool"].map(|at| observed.replace(at, "enforce = true"));
+
     for (text, passes_all) in [(observed, true), (enforced, false), (route, false), (tool, false)] {
         let policy = policy(&text);
         let upgrade = |line, protocol, body| {
             decide_with(&policy, line, &[("upgrade", protocol)], body).decision.may_upgrade()
         };
+
         assert!(upgrade("GET /events/a", "WebSocket", ""));
         assert_eq!(upgrade("GET /other", "websocket", ""), passes_all);
         assert_eq!(upgrade("GET /events/%23a", "websocket", ""), passes_all);

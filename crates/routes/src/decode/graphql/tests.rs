@@ -59,10 +59,12 @@ fn operation_name_selects_the_operation() {
     let named = |document: &str, name: Value| {
         summary(read(&json!({ "query": document, "operationName": name })))
     };
+
     let two = "query A { list } mutation B { drop }";
     assert_eq!(named(two, json!("A")), "query list");
     assert_eq!(named(two, json!("B")), "mutation drop");
     assert_eq!(named("query A { list }", json!("")), "query list");
+
     for (document, name, expected) in [
         (two, Value::Null, "name one in operationName"),
         (two, json!(""), "name one in operationName"),
@@ -101,6 +103,7 @@ fn ambiguous_document_is_refused() {
         let found = of(document);
         assert!(found.contains(expected), "{document}: {found}");
     }
+
     assert!(!of("{ a(b: 1 \"hunter2\") }").contains("hunter2"));
 }
 
@@ -140,6 +143,7 @@ fn only_known_parameters_are_accepted() {
         summary(read(&body))
     };
     let persisted = |text: &str| json!({ "version": 1, "sha256Hash": sha256_hex(text) });
+
     for (name, value, expected) in [
         ("variables", Value::Null, "query a"),
         ("extensions", json!({}), "query a"),
@@ -155,7 +159,9 @@ fn only_known_parameters_are_accepted() {
         let found = with(name, value);
         assert!(found.contains(expected), "{name}: {found}");
     }
+
     assert!(summary(read(&json!([{ "query": "{a}" }]))).contains("batch"));
+
     for (query, expected) in [
         ("query=query+A%7Ba%7D&operationName=A&variables=%7B%7D&extensions=", "query a"),
         ("query={a}&%71uery={b}", "repeats a parameter"),
@@ -183,7 +189,9 @@ fn variables_and_their_defaults_are_filled_in() {
           """)
     }"#;
     let body = json!({ "query": document, "variables": { "sent": { "b": true }, "null": null } });
+
     let found = view(&read(&body).unwrap()).unwrap();
+
     let expected = concat!(
         r#"{"block":"x","default":["B"],"list":[null,-1.50e3],"null":null,"#,
         r#""object":{"big":12345678901234567890123,"text":"A\n"},"sent":{"b":true}}"#
@@ -192,6 +200,7 @@ fn variables_and_their_defaults_are_filled_in() {
     let unused = format!("= <a default that does not apply: {}>", sha256_hex("1"));
     assert_eq!(found.rest, json!({ "document": document.replace("= 1", &unused) }).to_string());
     assert!(found.other_inputs.is_empty());
+
     let undeclared = read(&json!({ "query": "{ a(b: $b) }", "variables": { "b": 1 } }));
     assert!(view(&undeclared.unwrap()).is_err_and(|why| why.contains("$b")));
 }

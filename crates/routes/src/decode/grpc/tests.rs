@@ -90,6 +90,7 @@ fn any_of_a_known_type_is_decoded() {
 #[test]
 fn unknown_content_is_reported_and_covered() {
     let name = order("name: 'a'");
+
     for (one, other, expected) in [
         (varint(99, 1), varint(99, 2), "field 99 of shop.v1.Order"),
         (delimited(12, &varint(99, 1)), delimited(12, &varint(98, 1)), "field 99 of shop.v1.Order"),
@@ -111,7 +112,9 @@ fn unknown_content_is_reported_and_covered() {
 fn message_that_backends_may_read_differently_is_refused() {
     let twice = |text: &str| order(text).repeat(2);
     let nested = |levels: usize| (0..levels).fold(Vec::new(), |inner, _| delimited(12, &inner));
+
     assert!(decoded(&nested(29), &[]).is_ok());
+
     for (message, expected) in [
         (twice("id: 'a'"), "the field shop.v1.Order.id twice"),
         (twice("parent {}"), "the field shop.v1.Order.parent twice"),
@@ -144,9 +147,11 @@ fn message_that_backends_may_read_differently_is_refused() {
 #[test]
 fn body_must_be_one_message_within_the_limit() {
     let read = |body: &[u8], encoding| only_message(body, encoding, 4).map(|one| one.to_vec());
+
     assert_eq!(read(&frame(0, b"abc"), Encoding::Gzip), Ok(b"abc".to_vec()));
     assert_eq!(read(&frame(1, &gzip(b"abcd")), Encoding::Gzip), Ok(b"abcd".to_vec()));
     assert!(read(&frame(1, &gzip(b"a")), Encoding::Identity).is_err());
+
     for (body, expected) in [
         (Vec::new(), "one complete gRPC frame"),
         (frame(0, b"abc")[..7].to_vec(), "one complete gRPC frame"),

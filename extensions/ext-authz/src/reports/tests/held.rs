@@ -49,6 +49,7 @@ fn held_requests_are_listed_by_frequency_with_routes_that_allow_them() {
 fn no_route_is_offered_that_may_allow_a_dangerous_request() {
     let json = "[[backends.git.routes]]\nrequest = \"PUT /notes/{id}.json\"\nallow = true\n";
     let policy = policy(&(drafted() + json));
+
     for line in [
         "DELETE /cache",
         "POST /cache/flushall",
@@ -125,14 +126,18 @@ fn no_route_is_offered_for_a_denied_request_or_a_query_that_chooses_the_operatio
         panic!("not held");
     };
     let denied = [gated.operation(Principal::parse("tokens:proxy").unwrap(), None)];
+
     let is_offered = |counts, denied| {
         !offered(&reports(&policy, vec![(backend(&policy), counts)], denied).remove(0)).is_empty()
     };
+
     let held = (group.clone(), once());
     assert!(is_offered(vec![held.clone()], &[][..]));
     assert!(!is_offered(vec![held.clone()], &denied[..]));
+
     let retried = (Group { outcome: TrafficOutcome::Denied, ..group.clone() }, once());
     assert!(!is_offered(vec![held, retried], &[][..]));
+
     let names = FieldNames { query: vec!["Action".to_owned()], ..FieldNames::default() };
     assert!(!is_offered(vec![(group, Count { names, ..once() })], &[][..]));
 }

@@ -67,12 +67,14 @@ fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
     // Only a backend with `mcp.path` can have both routes and tools.
     let (requests, tools) = lines.split_at(lines.len() - 2);
     let cases = [(POLICY, &lines[..]), (empty, requests), (empty, tools), (top_level, requests)];
+
     for (text, lines) in cases {
         let before = policy(text);
         let pasted = policy(&format!("{text}{}", toml(&report(&before, &before, lines))));
         assert!(
             before.actions().iter().all(|(name, rule)| pasted.actions().get(name) == Some(rule))
         );
+
         for line in lines {
             let treatment = decide(&pasted, line).decision.to_treatment();
             let is_read = line.starts_with("GET") || line.starts_with("HEAD");
@@ -82,6 +84,7 @@ fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
                 Treatment::Refused(why) => panic!("{line}: {why:?}\n{text}"),
             }
         }
+
         assert_eq!(toml(&report(&pasted, &before, lines)), "", "nothing is suggested twice");
     }
 }
@@ -113,15 +116,19 @@ fn report_sorts_requests_into_its_sections() {
         "PUT /uploads2/photos/1.png",
         "GET /api/repos/a/b/branches/main",
     ];
+
     let report = report(&policy, &policy, &lines);
+
     let advice: Vec<&Advice> = report.refusals.iter().map(|(.., advice)| advice).collect();
     let [unlisted, ambiguous] = advice[..] else { panic!("{advice:?}") };
     assert!(unlisted.text.contains("Careful") && !unlisted.toml.contains("allow = true"));
     assert!(ambiguous.text.starts_with("No policy allows this") && ambiguous.toml.is_empty());
+
     let held: Vec<_> = report.actions.iter().map(|(name, count)| (&**name, count.held)).collect();
     assert_eq!(held, [("write", 3), ("delete_repo", 1)]);
     let writes: Vec<_> = report.wildcard_writes.iter().map(|(group, _)| &group.target).collect();
     assert_eq!(writes, ["/uploads2/photos/{id}"]);
+
     let unmatched = [
         "POST /api/repos/{owner}/{repo}/contents/{file}",
         "DELETE /api/repos/{owner}/{repo}/branches/{branch}",

@@ -187,6 +187,7 @@ mod tests {
             requested_by: "tokens:backend".to_owned(),
             ..Default::default()
         };
+
         for (alias, has_principal) in
             [("kim", false), ("Sam", true), ("backend", true), ("you", true)]
         {

@@ -79,6 +79,7 @@ async fn the_key_determines_the_algorithm() {
         let header = header.to_string();
         format!("{}.{}", encoded(header), encoded(&claims))
     };
+
     for none in ["none", "None", "NONE", ""] {
         let header = json!({"alg": none, "kid": "rsa"});
         let expected = format!("its algorithm {none:?} is not RS256, ES256 or EdDSA");
@@ -87,6 +88,7 @@ async fn the_key_determines_the_algorithm() {
             assert_eq!(refusal_reason(&issuers, &token).await, expected);
         }
     }
+
     // An attacker can use the issuer's public key as a shared secret if the verifier trusts the
     // header's algorithm.
     for secret in [RSA.jwk("rsa").to_string(), published(&[RSA.jwk("rsa")])] {
@@ -97,6 +99,7 @@ async fn the_key_determines_the_algorithm() {
         let expected = "its algorithm \"HS256\" is not RS256, ES256 or EdDSA";
         assert_eq!(refusal_reason(&issuers, &token).await, expected);
     }
+
     for (key, header, reason) in [
         (&ec, json!({"alg": "RS256", "kid": "ec"}), "\"RS256\" does not match the key"),
         (&*RSA, json!({"alg": "PS256", "kid": "rsa"}), "\"PS256\" is not RS256"),
@@ -117,6 +120,7 @@ async fn the_key_determines_the_algorithm() {
 async fn a_token_with_an_invalid_claim_is_refused() {
     let key = Key::ed();
     let issuers = corp(&[key.jwk("k")]);
+
     for (changed, expected) in [
         (json!({"aud": "others"}), Err("it is for another audience")),
         (json!({"aud": ["others", "another"]}), Err("it is for another audience")),
@@ -185,8 +189,10 @@ async fn a_token_without_groups_says_which_claim_is_wrong() {
         let groups_claim = Some(claim.to_owned());
         [Issuer { groups_claim, ..issuer("corp", &[key.jwk("k")]) }].into_iter().collect()
     };
+
     let elsewhere = json!({"endpoint": "https://graph.example/getMemberObjects"});
     let roles = json!({"roles": ["approvers"]});
+
     for (claim, changed, why) in [
         ("groups", json!({"groups": "approvers"}), None),
         ("groups", json!({"groups": []}), Some(r#"the claim "groups" is empty"#)),
@@ -233,11 +239,14 @@ async fn other_claims_can_name_the_audience_and_the_principal() {
         ..corp.clone()
     };
     let token = key.token("k", &claims_with(&claims));
+
     assert_eq!(refusal_reason(&[corp].into_iter().collect(), &token).await, "it has no aud");
+
     let configured = [configured].into_iter().collect();
     let identity = examine(&configured, &token).await.unwrap();
     let expected = "corp:a/b/.github/workflows/deploy.yml@refs/heads/main";
     assert_eq!(identity.principal.as_str(), expected);
+
     for (changed, reason) in [
         (json!({"aud": "others", "client_id": "approval-authority"}), "it is for another audience"),
         (json!({"aud": null, "client_id": "others"}), "it is for another audience"),
@@ -255,6 +264,7 @@ async fn a_token_without_the_alias_claim_cannot_approve() {
     let with_aliases = Issuer { alias_claim: Some("email".to_owned()), ..corp.clone() };
     let with_aliases: Issuers = [with_aliases].into_iter().collect();
     let without: Issuers = [corp].into_iter().collect();
+
     for (email, alias) in [
         (json!("alice@corp.example"), Some("alice@corp.example")),
         (json!(null), None),
@@ -266,9 +276,11 @@ async fn a_token_without_the_alias_claim_cannot_approve() {
         let identity = examine(&with_aliases, &token).await.unwrap();
         assert_eq!(identity.alias.as_ref().map(|alias| alias.as_str()), alias, "{email}");
         assert_eq!(identity.may_approve, alias.is_some(), "{email}");
+
         let identity = examine(&without, &token).await.unwrap();
         assert_eq!((identity.alias, identity.may_approve), (None, true), "{email}");
     }
+
     // Each of several names is compared with those of approvers, but this person cannot approve.
     let several = json!({ "email": ["alice@corp.example", "", "a.smith@corp.example"] });
     let token = key.token("k", &claims_with(&several));
@@ -286,14 +298,17 @@ async fn an_issuer_cannot_sign_for_another() {
         [issuer("corp", &[of_corp.jwk("k")]), issuer("partner", &[of_partner.jwk("k")])]
             .into_iter()
             .collect();
+
     let partners = claims_with(&json!({"iss": "https://partner.example"}));
     let token = of_partner.token("k", &partners);
     let identity = examine(&issuers, &token).await.unwrap();
     assert_eq!(identity.principal.as_str(), "partner:alice");
     assert_eq!(identity.groups[0].as_str(), "partner:org-admins");
+
     // Another issuer's key with the same id, and another issuer's token.
     let forged = of_partner.token("k", &claims());
     assert_eq!(refusal_reason(&issuers, &forged).await, "the signature is invalid");
+
     let corp = issuer("corp", &[of_partner.jwk("k")]);
     let now = Timestamp::from_second(NOW).unwrap();
     let led_astray = corp.identify(&Unverified::parse(&token).unwrap(), now).await;
@@ -341,7 +356,9 @@ async fn keys_for_other_purposes_are_ignored() {
         jwk[member] = value;
         jwk
     };
+
     let token = key.token("k", &claims());
+
     for (jwk, used) in [
         (jwk_with("use", json!("sig")), true),
         (jwk_with("alg", json!("ES256")), true),
@@ -365,9 +382,11 @@ async fn keys_for_other_purposes_are_ignored() {
         assert_eq!(set.named("other").len(), 1, "{jwk}");
         assert_eq!(examine(&corp(std::slice::from_ref(&jwk)), &token).await.is_ok(), used, "{jwk}");
     }
+
     let mut for_pss = RSA.jwk("k");
     for_pss["alg"] = json!("PS256");
     assert!(key_set(&[for_pss]).is_empty());
+
     // As an RSA key of 2047 bits is, however many zeros are put in front of it.
     let modulus = |first: &[u8], rest: usize| encoded([first, &vec![0xff; rest]].concat());
     for (n, bits) in [
@@ -391,6 +410,7 @@ async fn malformed_tokens_are_refused() {
     let good = claims().to_string();
     let header = "{\"alg\":\"EdDSA\",\"kid\":\"k\"}";
     assert!(examine(&issuers, &key.sign(header, &good)).await.is_ok(), "as it should be");
+
     for (header, claims, reason) in [
         (
             "{\"alg\":\"none\",\"alg\":\"EdDSA\",\"kid\":\"k\"}",
@@ -419,6 +439,7 @@ async fn malformed_tokens_are_refused() {
         let logged = refusal_reason(&issuers, &key.sign(header, claims)).await;
         assert!(logged.contains(reason), "{header} {claims}: {logged}");
     }
+
     let token = key.sign(header, &good);
     let (signed, signature) = token.rsplit_once('.').unwrap();
     for (token, reason) in [

@@ -138,6 +138,7 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
     let unknown = Caller::with_token(process.address, "a token that nobody knows").await;
     let unknown = unknown.ask(request("w1", "secret_write")).await.unwrap_err();
     let expired = claims_for("corp", "alice", &[], -31);
+
     for (token, reason) in [
         (other.token("k", &good), "the signature is invalid"),
         (key.token("k", &expired), "it has expired"),
@@ -148,8 +149,10 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
         let caller = Caller::with_token(process.address, &token).await;
         let refused = caller.ask(request("w1", "secret_write")).await;
         let refused = assert_error(refused, Code::Unauthenticated, "UNAUTHENTICATED");
+
         assert_eq!(refused.message(), unknown.message());
         assert_eq!(refused.details(), unknown.details());
+
         let log = process.logs("refused a JWT").await;
         let last = log.last().unwrap();
         assert!(last.contains(reason) && last.contains("INFO"), "{last}");
@@ -157,6 +160,7 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
             assert!(!log.iter().any(|line| line.contains(part)), "{log:#?}");
         }
     }
+
     assert_eq!(asks(&process, &key.token("k", &good)).await, Ok(Outcome::Pending));
 }
 
@@ -331,6 +335,7 @@ async fn a_watch_ends_when_its_token_expires() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     let (_database, server, _) = server_with_refresh(&keys, RefreshPolicy::default()).await;
+
     // Expired, but within the leeway.
     let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -22));
     let bob = Caller::with_token(server.address, &token).await;
@@ -338,6 +343,7 @@ async fn a_watch_ends_when_its_token_expires() {
         WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
     let mut stream = bob.watch(watch).await.unwrap();
     stream.message().await.unwrap().unwrap();
+
     let ended = async {
         loop {
             match stream.message().await {
@@ -347,7 +353,9 @@ async fn a_watch_ends_when_its_token_expires() {
         }
     };
     let ended = tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap();
+
     assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
+
     let refused = bob.ask(request("w1", "secret_write")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
 }
@@ -361,20 +369,25 @@ async fn a_claim_identifies_the_person_behind_a_principal() {
     let database = Database::new().await;
     let issuers: Issuers = [corp].into_iter().collect();
     let server = ServerBuilder::new(&database.url).policy(&policy()).issuers(issuers).start().await;
+
     let caller = async |subject: &str, email: Option<&str>| {
         let mut claims = claims("corp", subject, &["org-admins"]);
         claims["email"] = json!(email);
         Caller::with_token(server.address, &key.token("k", &claims)).await
     };
+
     let alice = caller("alice", Some("alice@corp.example")).await;
     let held = alice.require_pending_id("w1", "secret_write").await;
     let refused = async |caller: &Caller| {
         refusal(&caller.decide(&held, Decision::Approve).await.unwrap_err()).1
     };
+
     let alice_again = caller("7", Some("Alice@corp.example")).await;
     assert_eq!(refused(&alice_again).await, "SELF_APPROVAL");
+
     let somebody = caller("bob", None).await;
     assert_eq!(refused(&somebody).await, "NOT_AN_APPROVER");
+
     // Everything else is open to a token without the claim.
     assert_eq!(somebody.deny(&held).await.state(), ApprovalState::Denied);
 }

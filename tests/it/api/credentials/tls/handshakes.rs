@@ -22,6 +22,7 @@ async fn every_client_gets_a_new_session() {
 #[ignore = "slow"]
 async fn unfinished_handshakes_are_closed_and_do_not_block_others() {
     let secured = TlsServer::new("uri").await;
+
     let mut silent = Vec::new();
     for number in 0..100 {
         let mut socket = TcpStream::connect(secured.process.address).await.unwrap();
@@ -31,13 +32,16 @@ async fn unfinished_handshakes_are_closed_and_do_not_block_others() {
         }
         silent.push(socket);
     }
+
     let asked = timeout(TEST_TIMEOUT, secured.ask(None, TOKEN)).await;
     asked.expect("nobody is kept out").unwrap();
+
     // The unfinished ones were open all the time.
     for socket in &silent {
         let nothing = socket.try_read(&mut [0]).expect_err("neither an answer nor an end");
         assert_eq!(nothing.kind(), std::io::ErrorKind::WouldBlock);
     }
+
     for mut socket in silent {
         let end = timeout(TEST_TIMEOUT, socket.read(&mut [0])).await.unwrap();
         assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
@@ -65,12 +69,15 @@ async fn unfinished_handshakes_are_evicted_at_the_connection_limit() {
     let dir = deployment(&database, &limited);
     authority.certify(&[SERVER_NAME]).write(dir.path());
     let process = Process::of(dir).await;
+
     let mut silent = Vec::new();
     for _ in 0..5 * MAX_CONNECTIONS {
         silent.push(TcpStream::connect(process.address).await.unwrap());
     }
+
     let channel = channel(process.address, &authority, None).await.unwrap();
     ask(channel, TOKEN).await.unwrap();
+
     let open = silent.iter().filter(|socket| is_open(socket)).count();
     assert!(open < MAX_CONNECTIONS, "{open} of them have a seat");
 }

@@ -200,7 +200,9 @@ async fn an_invalid_certificate_fails_the_handshake() {
     let secured = TlsServer::new("uri").await;
     let clients = &secured.clients;
     let names = &[BACKEND];
+
     secured.ask(Some(&clients.certify(names)), None).await.unwrap();
+
     for (who, shown) in [
         ("another authority's", Authority::new("clients").certify(names)),
         ("the server's own authority's", secured.authority.certify(names)),
@@ -270,6 +272,7 @@ async fn connection_and_its_calls_end_when_its_certificate_expires() {
     let caller = Caller::over(channel.unwrap(), None);
     let mut stream = caller.watch(WatchApprovalsRequest::default()).await.unwrap();
     stream.message().await.unwrap().unwrap();
+
     // At once, and not only with the permission check once a minute.
     let ended = timeout(Duration::from_secs(45), async {
         loop {
@@ -281,11 +284,14 @@ async fn connection_and_its_calls_end_when_its_certificate_expires() {
     });
     let mut waiting = request("w1", "secret_write");
     waiting.wait = Duration::from_secs(60).try_into().ok();
+
     let (ended, waited) =
         tokio::join!(ended, timeout(Duration::from_secs(45), caller.ask(waiting)));
+
     let expired = (Code::Unavailable, "CERTIFICATE_EXPIRED".to_owned());
     assert_eq!(refusal(&ended.unwrap()), expired);
     assert_eq!(refusal(&waited.unwrap().unwrap_err()), expired);
+
     // Only a new connection can fail its handshake.
     let ask = async || caller.ask(request("w1", "secret_write")).await.unwrap_err();
     eventually("the old connection has closed", async || refusal(&ask().await) != expired).await;
@@ -396,9 +402,12 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     };
+
     assert!(refuses().await.contains("server.pem cannot be read"));
+
     authority.certify(&[SERVER_NAME]).write(dir.path());
     assert!(refuses().await.contains("clients.pem cannot be read"));
+
     std::fs::write(dir.path().join("clients.pem"), authority.pem()).unwrap();
     let other = authority.certify(&[SERVER_NAME]);
     std::fs::write(dir.path().join("server.key"), other.key).unwrap();
@@ -412,12 +421,14 @@ async fn a_client_certificate_works_over_plain_http_too() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("ca.pem"), server.authority.pem()).unwrap();
     server.clients.certify(&[BACKEND]).write(dir.path());
+
     let port = server.process.address.port();
     let found = format!("{SERVER_NAME}:{port}:{}", server.process.address.ip());
     let call = "approvals.v1.ApprovalService/RequireApproval";
     let url = format!("https://{SERVER_NAME}:{port}/{call}");
     let operation = r#"{"workspaceId":"w1","action":"secret_write"}"#;
     let shown = ["--cert", "server.pem", "--key", "server.key"];
+
     for (version, shown, outcome) in [
         ("--http1.1", &shown[..], "OUTCOME_PENDING"),
         ("--http2", &shown[..], "OUTCOME_PENDING"),
@@ -429,6 +440,7 @@ async fn a_client_certificate_works_over_plain_http_too() {
             let mut curl = Command::new("curl");
             curl.current_dir(dir.path()).args(["-sS", version, "--cacert", "ca.pem"]);
             curl.args(shown).args(["--resolve", &found, "-H", "content-type: application/json"]);
+
             let output = curl.args(["-d", operation, &url]).output().await.unwrap();
             let printed = String::from_utf8_lossy(&output.stdout);
             let is_whole = output.status.success() && printed.contains(outcome);

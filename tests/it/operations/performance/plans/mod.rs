@@ -180,12 +180,14 @@ async fn no_statement_reads_too_much_of_a_namespace_without_statistics() {
         .await
         .unwrap();
     client.batch_execute(INSERT_SMALL_NAMESPACES).await.unwrap();
+
     // Most of the time hardly anything is open.
     let close = "DELETE FROM approval_authority.open_approvals WHERE namespace <> '*' AND ctid <>
         (SELECT max(o.ctid) FROM approval_authority.open_approvals AS o)";
     client.batch_execute(close).await.unwrap();
     client.batch_execute("VACUUM ANALYZE").await.unwrap();
     client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.unwrap();
+
     examine(&database, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
@@ -230,6 +232,7 @@ async fn no_statement_reads_too_much_of_millions() {
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await;
     let cluster = cluster.unwrap();
     let database = Database::of(&cluster, "bench");
+
     let lapse = "SET session_replication_role = replica;
         WITH woken AS (
             UPDATE approval_authority.open_approvals SET wake_time = clock_timestamp()
@@ -240,6 +243,7 @@ async fn no_statement_reads_too_much_of_millions() {
         UPDATE approval_authority.approvals SET expire_time = clock_timestamp()
         WHERE namespace = 'default' AND id IN (SELECT w.approval_id FROM woken AS w)";
     database.execute(lapse).await;
+
     // An age that only some approvals have reached.
     let age = SignedDuration::from_hours(30 * 24);
     // With a million escalations and plan logging, this query would exceed the call timeout.
@@ -263,12 +267,15 @@ async fn retention_does_not_read_deleted_rows() {
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 20000;
         UPDATE approval_authority.logs SET floor_revision = 20000";
     let database = filled_and(cut).await;
+
     let log = explain(&database).await;
     let store = database.store();
     let age = RETENTION;
+
     store.logs_to_prune(age).await.unwrap();
     let default = Namespace::default_namespace();
     assert_eq!(store.prune_log(&default, age).await.unwrap(), 0, "the rest is new");
+
     let plans = log.plans(&database).await;
     for (which, max_rows) in [("logs_to_prune", 30), ("SELECT e.revision, e.batch_id", 100)] {
         let plan = plans.iter().find(|(label, _)| label.starts_with(which));
@@ -297,6 +304,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         CROSS JOIN (VALUES ('PENDING'), ('DENIED')) AS s (state)"
     );
     service.database.execute(&more).await;
+
     let plan_log = explain(&service.database).await;
     let store = service.database.store();
     let call = call();
@@ -305,12 +313,15 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         calls: jobs([&call; 100]),
         ..Subjects::default()
     };
+
     let (tx, found) = store.lock_and_read(&subjects, LockMode::SkipLocked).await.unwrap();
     tx.rollback().await.unwrap();
+
     assert_eq!(found.inputs.len(), subjects.calls.len());
     for inputs in found.inputs.values() {
         assert_eq!(inputs.pending, PENDING);
     }
+
     let plans = plan_log.plans(&service.database).await;
     let (_, counts) = plans.iter().find(|(label, _)| label == "request_counts").unwrap();
     let mut read = Vec::new();

@@ -144,6 +144,7 @@ const INSERT_LONG_HISTORY: &str = r#"
 async fn latest_endings_are_found_without_reading_a_long_history() {
     let database = large_tenant().await;
     database.execute(INSERT_LONG_HISTORY).await;
+
     let pending = Approval::example().with_request(|request| {
         request.create_time = jiff::Timestamp::now();
         request.operation.workspace_id = WorkspaceId::parse("l2").unwrap();
@@ -153,6 +154,7 @@ async fn latest_endings_are_found_without_reading_a_long_history() {
         request.operation.denial_hash = request.operation.request_hash;
     });
     let namespace = Namespace::default_namespace();
+
     for maintenance in ["", "ANALYZE"] {
         database.execute(maintenance).await;
         let read = async |store: Store| store.history(&namespace, &[&pending.request], 200).await;

@@ -136,6 +136,7 @@ async fn vault_is_gated_after_one_round_of_observing() {
             ("PUT /v1/sys/leases/revoke-prefix/auth/userpass", " on api"),
         ],
     };
+
     session.run().await;
 }
 

@@ -7,12 +7,14 @@ fn join_returns_only_an_unexpired_pending_request() {
     for &state in State::ALL {
         let open = Approval::example_in(state);
         let inputs = no_inputs().open(open.clone());
+
         let expected = match in_time(state) {
             GateEffect::Joins => {
                 Some(LookupAnswer::Pending { approval: open.clone(), previous_denial: None })
             }
             GateEffect::Consumes | GateEffect::Asks | GateEffect::ExpiresItAndAsks => None,
         };
+
         let call = Require::example();
         assert_eq!(answer_without_locks(&call, &inputs, open.last_moment()), expected, "{state:?}");
         assert_eq!(
@@ -46,6 +48,7 @@ fn joining_leaves_a_known_key_to_the_gate() {
 fn a_pending_request_gets_up_to_five_reasons() {
     let mut open = Approval::example();
     let now = open.request.create_time;
+
     let asked = |open: &Approval, reason: &str| {
         let call = Require { reason: Text::parse(reason).unwrap(), ..Require::example() };
         let inputs = no_inputs().open(open.clone());
@@ -57,16 +60,19 @@ fn a_pending_request_gets_up_to_five_reasons() {
         );
         outcome
     };
+
     for further in 1..5 {
         for known in ["", "Unused since May"] {
             assert_eq!(asked(&open, known).kinds(), [], "{known}");
         }
+
         let reason = format!("reason {further}");
         let outcome = asked(&open, &reason);
         let event = outcome.only_event();
         assert_eq!(event.kind, EventKind::ReasonAdded);
         assert_eq!(event.reason().map(Text::as_str), Some(&*reason));
         open = event.approval.clone();
+
         assert_eq!(
             outcome.answer,
             Ok(GateOutcome::Pending { approval: open.clone(), previous_denial: None })
@@ -74,5 +80,6 @@ fn a_pending_request_gets_up_to_five_reasons() {
         assert_eq!(open.additional_reasons.len(), further);
         assert_eq!(asked(&open, &reason).kinds(), [], "it is known");
     }
+
     assert_eq!(asked(&open, "one more").kinds(), []);
 }

@@ -215,9 +215,11 @@ fn asking_consumes_nothing() {
 #[test]
 fn a_request_is_recorded_on_the_terms_of_the_policy() {
     let inputs = no_inputs();
+
     let outcome = call(&inputs);
     let event = outcome.only_event();
     let command = Require::example();
+
     let expected = Request {
         id: NEW_ID,
         namespace: command.namespace,
@@ -251,18 +253,22 @@ fn a_request_is_recorded_on_the_terms_of_the_policy() {
 #[test]
 fn new_request_escalates_to_the_parent_immediately() {
     let parent = WorkspaceId::parse("ws-parent").unwrap();
+
     let outcome = call(&RequireInputs { parent: Some(parent.clone()), ..no_inputs() });
+
     let [requested, escalated] = outcome.events.as_slice() else {
         panic!("{outcome:?}");
     };
     assert_eq!(requested.kind, EventKind::Requested);
     assert_eq!(requested.approval.status.version, 1);
     assert_eq!(requested.workspace_id.as_str(), "ws-1");
+
     assert_eq!(escalated.kind, EventKind::Escalated);
     assert_eq!(escalated.approval.status.version, 2);
     assert_eq!(escalated.workspace_id, parent);
     assert_eq!(escalated.actor, None);
     assert_eq!(escalated.approval.deadline(), requested.approval.deadline());
+
     let joined =
         GateOutcome::Pending { approval: escalated.approval.clone(), previous_denial: None };
     assert_eq!(outcome.answer, Ok(joined));
@@ -289,7 +295,9 @@ fn expired_approval_is_replaced_by_a_new_request() {
 fn consumption_records_time_principal_and_key() {
     let approved = Approval::example_in(State::Approved);
     let now = approved.last_moment();
+
     let outcome = call_at(&no_inputs().open(approved.clone()), now);
+
     let event = outcome.only_event();
     let mut expected = approved.status.clone();
     expected.state = State::Consumed;
@@ -336,6 +344,7 @@ fn key_cannot_be_reused_for_another_operation() {
     );
     let mut for_somebody = Require::example();
     for_somebody.operation.on_behalf_of = Some(OnBehalfOf::parse("alice").unwrap());
+
     for command in [elsewhere, for_somebody] {
         let refused = evaluate(&command, &inputs, &People::default(), NEW_ID, consume_time());
         assert_eq!(refused, Transition::unchanged(Err(Error::IdempotencyKeyReused)));

@@ -7,20 +7,24 @@ fn a_call_that_names_its_approval_makes_no_request() {
     let open = Approval::example_in(State::Approved);
     let only = |id| Require { consumes: Consumes::Only(id), ..Require::example() };
     let call = only(open.id());
+
     let answer = |call: &Require, inputs: &RequireInputs, now| {
         let outcome = evaluate(call, inputs, &People::default(), NEW_ID, now);
         assert!(!outcome.events.iter().any(Event::is_request), "{outcome:?}");
         outcome.answer
     };
+
     let inputs = no_inputs().open(open.clone());
     let consumed = answer(&call, &inputs, open.last_moment());
     assert!(matches!(consumed, Ok(GateOutcome::Approved { replayed: false, .. })), "{consumed:?}");
     let expired = Err(Error::NotApproved(State::Expired));
     assert_eq!(answer(&call, &inputs, open.deadline()), expired);
+
     let now = open.request.create_time;
     let another = only(Uuid::from_u128(7));
     assert_eq!(answer(&another, &inputs, now), Err(Error::ApprovalNotFound));
     assert_eq!(answer_without_locks(&another, &no_inputs().open(Approval::example()), now), None);
+
     for state in
         [State::Consumed, State::Expired, State::Withdrawn, State::Revoked, State::Cancelled]
     {

@@ -9,6 +9,7 @@ fn a_denial_can_be_lifted_by_anybody_but_the_requester() {
         request.self_approval = true;
     });
     let now = denied.status.cooldown_end.unwrap() - 1.second();
+
     // Bob has denied it.
     for approver in ["alice", "bob"] {
         let outcome = apply(&denied, None, &lift(approver), None, &People::default(), now);
@@ -16,9 +17,11 @@ fn a_denial_can_be_lifted_by_anybody_but_the_requester() {
         assert_eq!((event.kind, event.approval.state()), (EventKind::DenialLifted, State::Denied));
         assert_eq!(event.approval.status.cooldown_end, Some(now));
         assert_eq!(event.reason(), Some(&text("A mistake")));
+
         let again = apply(&event.approval, None, &lift(approver), None, &People::default(), now);
         assert_eq!((again.kinds(), again.answer.is_ok()), (vec![], true), "it is over");
     }
+
     for (approver, error) in
         [("backend", Error::SelfApproval), ("carol", Error::RequestedForCaller)]
     {
@@ -60,6 +63,7 @@ fn denial_closes_open_approvals_for_the_same_operation() {
     let mut other = Approval::example();
     other.request = Arc::new(Request { id: Uuid::from_u128(9), ..(*other.request).clone() });
     let denial = apply_in_time(&other, &deny("alice")).events.remove(0);
+
     for &state in State::ALL {
         let approval = Approval::example_in(state);
         let closed = close_duplicate(&approval.clone().into(), &denial, approval.last_moment());
@@ -68,6 +72,7 @@ fn denial_closes_open_approvals_for_the_same_operation() {
             State::Approved => Some((EventKind::Revoked, State::Revoked)),
             _ => None,
         };
+
         assert_eq!(
             closed.as_ref().map(|event| (event.kind, event.approval.status.state)),
             expected
@@ -79,9 +84,11 @@ fn denial_closes_open_approvals_for_the_same_operation() {
             );
         }
     }
+
     let approved = Approval::example_in(State::Approved);
     let late = close_duplicate(&approved.clone().into(), &denial, approved.deadline()).unwrap();
     assert_eq!(late.kind, EventKind::Expired);
+
     let elsewhere = approved.with_request(|request| {
         request.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
     });
@@ -129,6 +136,7 @@ fn denial_is_repeated_only_with_the_same_cooldown() {
 #[test]
 fn own_denial_can_be_lifted_unless_the_denier_is_the_requester_or_distrusted() {
     let namesake = Actor { principal: Principal::parse("corp:carol").unwrap(), alias: None };
+
     for (denier, lifter, distrusted, expected) in [
         ("carol", Actor::example("carol"), vec![], None),
         ("carol", namesake, vec![], Some(Error::RequestedForCaller)),
@@ -145,6 +153,7 @@ fn own_denial_can_be_lifted_unless_the_denier_is_the_requester_or_distrusted() {
             Command::LiftDenial { approver: lifter, reason: text("A slip"), passkeys: Vec::new() };
         let people = People::new(Vec::new(), distrusted);
         let outcome = apply(&denied, None, &command, None, &people, denied.deadline());
+
         assert_eq!(outcome.events.len(), usize::from(expected.is_none()), "{command:?}");
         assert_eq!(outcome.answer.err(), expected, "{command:?}");
     }

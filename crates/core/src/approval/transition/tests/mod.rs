@@ -285,16 +285,19 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         signature: None,
         passkeys: Vec::new(),
     };
+
     let reviewed = after_all(requiring(2), &[approve(email("a1"))]);
     assert_eq!(
         refused(&reviewed, &approve(email("a2")), &People::default()),
         Some(already_counted("a1"))
     );
+
     let own = Approval::example().with_request(|request| {
         request.requester_alias = email("a1").alias;
     });
     let nobody = People::default();
     assert_eq!(refused(&own, &approve(email("a2")), &nobody), Some(Error::SamePerson));
+
     // The request came with a token that lacks the alias, and the approver is logged in with it.
     let own = Approval::example().with_request(|request| {
         request.operation.requested_by = example_principal("a1");
@@ -350,10 +353,12 @@ fn a_verdict_on_another_request_is_refused() {
         signature: None,
         passkeys: Vec::new(),
     };
+
     let approval = Approval::example();
     let other = RequestHash::from_bytes(&[7; 32]).unwrap();
     let refused = apply_in_time(&approval, &shown(other));
     assert_eq!(refused, Transition::unchanged(Err(Error::HashMismatch)));
+
     let own = approval.request.operation.request_hash;
     assert!(apply_in_time(&approval, &shown(own)).answer.is_ok());
 }

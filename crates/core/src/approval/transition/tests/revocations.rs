@@ -17,6 +17,7 @@ fn somebody_who_may_not_approve_can_revoke_only_an_approved_request() {
         reason: text("Wrong workspace"),
     };
     let pending = on_behalf_of("sam");
+
     for (command, error) in [
         (unidentified, Error::NotAnApprover),
         (revoke("backend"), Error::SelfApproval),

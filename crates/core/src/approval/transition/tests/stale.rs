@@ -16,6 +16,7 @@ fn stale_since(time: Timestamp) -> Approval {
 #[test]
 fn approving_a_stale_request_requires_having_seen_a_recent_run() {
     let stale = stale_since(minute(10));
+
     for (case, consumed, seen, expected) in [
         ("no run", None, None, Err(Error::Stale)),
         ("a run before it became stale", None, Some(9), Err(Error::Stale)),
@@ -37,6 +38,7 @@ fn approving_a_stale_request_requires_having_seen_a_recent_run() {
         if let Command::Decide { last_run, .. } = &mut command {
             *last_run = seen.map(minute);
         }
+
         let outcome = apply(&stale, Some(&run), &command, None, &People::default(), minute(40));
         assert_eq!(outcome.answer.map(|after| after.state()), expected, "Alice saw {case}");
     }

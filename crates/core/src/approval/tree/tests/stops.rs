@@ -119,10 +119,12 @@ fn only_a_merged_stop_bars_the_targets_of_other_stops() {
     let merged = Stop { is_merged: true, ..plain.clone() };
     let stan = Actor::example("stan");
     let olivia = Actor::example("olivia");
+
     let check = |stop: &Stop, resumer, others: &[Stop]| {
         let active = [others, std::slice::from_ref(stop)].concat();
         stop.check_resumer(resumer, &active, &People::default())
     };
+
     let others = std::slice::from_ref(&named);
     for barred in [Some(&stan), None] {
         assert_eq!(check(&named, barred, &[]), Err(Error::OwnStop));
@@ -130,6 +132,7 @@ fn only_a_merged_stop_bars_the_targets_of_other_stops() {
         assert_eq!(check(&merged, barred, &[]), Ok(()));
         assert_eq!(check(&plain, barred, others), Ok(()));
     }
+
     assert_eq!(check(&merged, Some(&olivia), others), Ok(()));
 }
 
