@@ -31,7 +31,7 @@ const FULL_NAMESPACE: &str = "default";
 /// Closed approvals that are written at once.
 const CHUNK_SIZE: usize = 50_000;
 
-/// With ten million closed approvals, each has fifty open ones. The limit is a hundred.
+/// With ten million closed approvals, each workspace has fifty open ones. The limit is a hundred.
 const WORKSPACES: usize = 20_000;
 
 /// The size of a tree without approvals: too many workspaces to query one by one.

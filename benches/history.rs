@@ -33,11 +33,11 @@ use bench::{
 
 const CLOSED_APPROVALS: usize = 1_000_000;
 
-/// With the budget uses, that makes 10,000 rows.
+/// Together with the budget uses, these make 10,000 rows.
 const APPROVALS_IN_WEEK: usize = 9_000;
 const ROWS_IN_WEEK: usize = 10_000;
 
-/// Those of `bench/history.sql`.
+/// The number of workspaces in `bench/history.sql`.
 const WORKSPACES: usize = 100;
 
 const ROUNDS: usize = 5;
@@ -54,7 +54,7 @@ struct Site {
 #[derive(Default)]
 struct Run {
     lines: usize,
-    /// Of the client, the server and the database together.
+    /// The processor time of the client, the server and the database together.
     cpu: Duration,
     client_peak_kib: i64,
 }

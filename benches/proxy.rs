@@ -202,8 +202,8 @@ async fn policy(bench: &Bench, count: usize) -> Figures {
     .await
 }
 
-/// As Envoy asks about a request that no route lists. The request is encoded before, since this
-/// measures the server.
+/// Sends Envoy's check of a request that no route lists. The request is encoded beforehand, because
+/// this measures the server.
 async fn check(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
     for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
@@ -412,7 +412,7 @@ fn pid(child: &Child) -> Pid {
     Pid::from_raw(child.id().unwrap().cast_signed())
 }
 
-/// Also returns the processor time that a process has used meanwhile.
+/// Runs `work`, and also returns the processor time that a process has used meanwhile.
 async fn with_cpu<T>(child: &Child, work: impl Future<Output = T>) -> (T, Duration) {
     let used = || cpu_time(pid(child)).unwrap();
     let before = used();

@@ -42,7 +42,8 @@ pub fn manifests(number: usize) -> Value {
     json!({ "items": items })
 }
 
-/// Under 4 KB, so that the inbox lists all of them, with values that it still compares in detail.
+/// A context under 4 KB, so that the inbox lists all of them, with values that it still compares in
+/// detail.
 pub fn short_lists(number: usize) -> Value {
     let list = [vec![1; 480]];
     json!({ "number": number, "a": list, "b": list, "c": list, "d": list })

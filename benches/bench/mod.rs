@@ -80,7 +80,7 @@ workspaces = ["*"]
 
 "#;
 
-/// For the service that proxies ask.
+/// The routes for the service that proxies ask.
 const ROUTES: &str = r#"
 [[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
@@ -194,7 +194,7 @@ impl Bench {
         Self::start_with(program, &postgres.keep(), Keep::Nothing, files).await
     }
 
-    /// On the database of a directory, which is made if it is not there.
+    /// Starts on the database in a directory, and creates the database if it is missing.
     pub async fn start_in(postgres: &Path, keep: Keep) -> Self {
         Self::start_with(Path::new(CURRENT_BINARY), postgres, keep, &Deployment::default()).await
     }

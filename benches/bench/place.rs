@@ -11,7 +11,7 @@ const WORKSPACES: usize = 1_000;
 #[derive(Clone)]
 pub struct Place {
     namespaces: Arc<[String]>,
-    /// Of each namespace.
+    /// The number of workspaces in each namespace.
     workspaces: usize,
     /// The number of its first operation.
     first: usize,
@@ -73,7 +73,7 @@ impl Place {
         }
     }
 
-    /// Its only namespace.
+    /// This place's only namespace.
     pub fn namespace(&self) -> &str {
         &self.namespaces[0]
     }

@@ -75,7 +75,7 @@ impl Connection {
 }
 
 impl Simple {
-    /// So many callers on so many connections.
+    /// Creates `callers` callers, which share `connections` connections.
     pub async fn callers(bench: &Bench, callers: usize, connections: usize) -> Vec<Self> {
         let mut open = Vec::new();
         for _ in 0..connections.min(callers) {

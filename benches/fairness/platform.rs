@@ -29,7 +29,7 @@ enum Work {
     Reconnect,
     Envoy,
     DistantDatabase,
-    /// With a distant database, and only large requests.
+    /// Only large requests, with a distant database.
     LargeRequests,
 }
 

@@ -29,7 +29,7 @@ actions = ["*"]
 const WORKSPACES: usize = 500;
 const PENDING_PLANS: usize = 30;
 
-/// With one character each, about as many lines as a context can have.
+/// About as many lines as a context can have, if each has one character.
 const LARGE_REQUEST_LINES: usize = 20_000;
 
 /// What the noisy tenant repeats.

@@ -130,7 +130,7 @@ async fn follow(
     (delays, Instant::now())
 }
 
-/// From the oldest event to the newest, against reading the same rows with COPY.
+/// Compares a stream from the oldest event to the newest with reading the same rows with COPY.
 async fn catch_up(bench: &Bench) {
     let namespace = "catch-up";
     bench.fill_log(namespace, CATCH_UP_EVENTS).await;

@@ -104,7 +104,7 @@ fn people(count: usize) -> String {
     })
 }
 
-/// In descending order, so that a scan finds those of the callers last.
+/// Bindings in descending order, so that a scan finds the callers' bindings last.
 fn bindings(count: usize) -> String {
     repeat(count, |n| {
         let n = count - 1 - n;

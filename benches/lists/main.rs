@@ -82,7 +82,7 @@ const LARGE_CONTEXTS: [(&str, Generator); 3] = [
 const BURST_REQUESTS: usize = 300;
 const BURST_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// Between two calls that measure how long a caller waits.
+/// The time between two calls that measure how long a caller waits.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::main]

@@ -18,7 +18,7 @@ use crate::{
     remote::print_row,
 };
 
-/// So long that all other time is negligible.
+/// The simulated round trip. It is so long that all other time is negligible.
 const ROUND_TRIP: Duration = Duration::from_millis(25);
 
 const ROWS: [&str; 5] = [

@@ -19,7 +19,7 @@ use crate::{
     remote::print_row,
 };
 
-/// So long that all other time is negligible.
+/// The simulated round trip. It is so long that all other time is negligible.
 const COUNTING_ROUND_TRIP: Duration = Duration::from_millis(50);
 const REAL_ROUND_TRIP: Duration = Duration::from_millis(2);
 

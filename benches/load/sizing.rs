@@ -36,7 +36,7 @@ pub async fn measure() {
 /// changes are the first.
 pub async fn measure_quiet_wal() {
     const WEEK: usize = 70_000;
-    /// In five minutes, which is the default of `checkpoint_timeout`.
+    /// The number of cycles in five minutes, which is the default of `checkpoint_timeout`.
     const CYCLES_PER_CHECKPOINT: usize = 35;
     const CHECKPOINTS: usize = 3;
     let mut bench = proofs::deploy(Path::new(CURRENT_BINARY)).await;

@@ -10,7 +10,7 @@ use super::policy::presentation;
 /// What a reader knows beyond the approval itself.
 #[derive(Default)]
 pub struct Background<'a> {
-    /// As for [`Policy::blocked_reason`].
+    /// The workspace and its ancestors, as for [`Policy::blocked_reason`].
     pub path: &'a [WorkspaceId],
     pub history: &'a [Ending],
     /// The approval against which a diff's old value is checked.

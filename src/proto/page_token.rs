@@ -8,7 +8,8 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use prost::Name;
 use sha2::{Digest, Sha256};
 
-/// As the first byte, it also keeps a token from starting with `-`, like a command-line option.
+/// The token's format. As the first byte, it also keeps a token from starting with `-`, like a
+/// command-line option.
 const VERSION: u8 = 1;
 
 const CHECKSUM_BYTES: usize = 8;

@@ -62,12 +62,12 @@ pub(crate) mod workspaces;
 /// A method fails with the errors of the gRPC call that it corresponds to, which
 /// `docs/reference/errors.md` lists.
 pub struct ApprovalService {
-    /// For reads.
+    /// Serves the reads.
     pub(crate) store: SharedStore,
     pub(crate) turns: Arc<Turns>,
-    /// For changes.
+    /// Makes the changes.
     pub(crate) executor: Executor,
-    /// For subscriptions and waiting calls.
+    /// Serves subscriptions and waiting calls.
     pub(crate) feed: Feed,
     /// The current policy and credentials.
     pub(crate) access: tokio::sync::watch::Receiver<Arc<Access>>,
@@ -86,7 +86,7 @@ impl ApprovalService {
         &self.stops
     }
 
-    /// For an extension with its own listener. Calls to the API already have their turn.
+    /// The turns, for an extension with its own listener. Calls to the API already have their turn.
     pub fn turns(&self) -> &Turns {
         &self.turns
     }

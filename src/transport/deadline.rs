@@ -41,9 +41,9 @@ const NETWORK_SHARE: f64 = 0.05;
 
 /// What becomes of a call's work when the call times out, or its client cancels it.
 pub(crate) enum OnTimeout {
-    /// It commits nothing more. The call waits for the result of a commit in progress.
+    /// The work commits nothing more. The call waits for the result of a commit in progress.
     Cancel(CallState),
-    /// It continues, and the call fails with this error.
+    /// The work continues, and the call fails with this error.
     Continue(Error),
 }
 

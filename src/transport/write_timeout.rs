@@ -41,9 +41,9 @@ pub(crate) struct UnreadTracker {
 #[derive(Debug, Default)]
 struct Responses {
     last_id: u64,
-    /// By id, so the oldest comes first.
+    /// The unread responses by id, so the oldest comes first.
     unread: BTreeMap<u64, Deadline>,
-    /// Those whose task was aborted, in the same order.
+    /// The responses whose task was aborted, in the same order.
     aborted: BTreeMap<u64, Deadline>,
 }
 

@@ -156,8 +156,9 @@ impl CommandFailure {
         Self { message: format!("{}: {}; {advice}", Visible(server), self.message), ..self }
     }
 
-    /// For a read that only prepares a write. If the caller lacks a role, the server names the
-    /// roles that may read, so this replaces them with the `role` that the write needs.
+    /// Adapts the error of a read that only prepares a write. If the caller lacks a role, the
+    /// server names the roles that may read, so this replaces them with the `role` that the write
+    /// needs.
     pub(super) fn for_write(self, role: &str) -> Self {
         if self.reason != Some(ErrorReason::RoleMissing) {
             return self;

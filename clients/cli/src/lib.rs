@@ -190,7 +190,7 @@ fn run(command: Command) -> ExitCode {
     })
 }
 
-/// For `--help` or invalid arguments, prints a message and exits.
+/// Parses the command line. For `--help` or invalid arguments, prints a message and exits.
 fn parse(typed: &[OsString]) -> Command {
     let matches = help::styled(Program::Ctl, CommandLine::command()).try_get_matches_from(typed);
     let parsed = matches.and_then(|matches| CommandLine::from_arg_matches(&matches));

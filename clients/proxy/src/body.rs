@@ -67,7 +67,8 @@ impl Drop for Buffer {
     }
 }
 
-/// It never has trailers, because the authority has not seen them.
+/// A request's body on its way to the backend. It never has trailers, because the authority has not
+/// seen them.
 pub(super) struct RequestBody {
     buffered: Bytes,
     /// `None`: `buffered` is the complete body, of at most [`MAX_CHECKED_BYTES`].
@@ -82,7 +83,7 @@ pub(super) struct RequestBody {
 enum Stage {
     /// If it is forwarded like this, it is a gRPC call that has passed on its headers.
     Unread,
-    /// Such a call has begun its first message. It may pause for any time.
+    /// A gRPC call has begun its first message. It may pause for any time.
     Messages,
     /// The authority sees its beginning.
     Buffered,

@@ -53,7 +53,7 @@ pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 /// The authority that the proxy asks.
 pub struct Authority {
-    /// It must have a requester's credential.
+    /// The client for checks. It must have a requester's credential.
     pub gate: Gate,
     /// The URL, for the log.
     pub server: String,

@@ -25,8 +25,8 @@ const MAX_DISCARDED_BYTES: usize = 512 * 1024;
 /// The HTTP/2 streams that a client may have open.
 pub(super) const MAX_STREAMS_PER_CONNECTION: u32 = 128;
 
-/// Its requests in progress. A check outlives a stream that is reset, so HTTP/2's own limit does
-/// not bound them.
+/// The maximum number of requests in progress on one connection. A check outlives a stream that is
+/// reset, so HTTP/2's own limit does not bound them.
 const MAX_REQUESTS_PER_CONNECTION: usize = 2 * MAX_STREAMS_PER_CONNECTION as usize;
 
 /// The requests of all HTTP/2 connections together.

@@ -12,10 +12,10 @@ pub(super) enum Answer {
     /// A resolver can fail after it has done the work. Without `has_data`, not even as `null`, the
     /// execution has not begun (GraphQL, section 7.1).
     Errors { has_data: bool },
-    /// It may be a response, but is too long, too deep or cut off. The sender's selection decides
-    /// how long it is.
+    /// The body may be a response, but is too long, too deep or cut off. The sender's selection
+    /// decides how long it is.
     Incomplete,
-    /// It is not a GraphQL response.
+    /// The body is not a GraphQL response.
     Unreadable,
 }
 

@@ -146,12 +146,13 @@ impl Rejection {
         self.0.headers().get(name)?.to_str().ok()
     }
 
-    /// It speaks only of this request, which may be the retry of one that has run.
+    /// Says that this request was not executed. It claims nothing more, because the request may be
+    /// the retry of one that has run.
     fn not_executed(status: StatusCode, label: &'static str, reason: &str) -> Self {
         Self::new(status, label, reason, &format!("This request was not executed: {reason}."))
     }
 
-    /// In the format of the authority's rejections.
+    /// Creates a rejection in the format of the authority's rejections.
     fn new(status: StatusCode, label: &'static str, reason: &str, message: &str) -> Self {
         let body = ErrorFormat::Plain.body(status.as_u16(), label, reason, message);
         let mut response = Response::new(Full::from(body.to_string()));

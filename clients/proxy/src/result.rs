@@ -116,7 +116,8 @@ fn is_refusal(status: StatusCode) -> bool {
     status.is_client_error() && !matches!(status.as_u16(), 408 | 499)
 }
 
-/// Such as "HTTP 404 Not Found", or "HTTP 499" for a status without a standard name.
+/// Describes a status, such as "HTTP 404 Not Found", or "HTTP 499" for a status without a standard
+/// name.
 fn describe(status: StatusCode) -> String {
     match status.canonical_reason() {
         Some(name) => format!("HTTP {} {name}", status.as_str()),

@@ -29,8 +29,8 @@ use super::{
     stall::{StreamExecutor, set_waiting_for_client},
 };
 
-/// Also the idle timeout. It is longer than the 60 s of common load balancers, so that they close
-/// an idle connection first.
+/// The time limit for a request's headers, which is also the idle timeout. It is longer than the 60
+/// s of common load balancers, so that they close an idle connection first.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// How long a client may refuse to read.
@@ -77,7 +77,8 @@ async fn serve_http1(client: Client, gateway: Arc<Gateway>) {
     }
 }
 
-/// It does not offer WebSockets (RFC 8441), so clients open them with HTTP/1.1.
+/// Serves one HTTP/2 connection. It does not offer WebSockets (RFC 8441), so clients open them with
+/// HTTP/1.1.
 async fn serve_http2(client: Client, gateway: Arc<Gateway>) {
     let draining = gateway.draining.clone();
     let closing = gateway.closing.clone();

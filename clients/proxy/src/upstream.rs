@@ -67,9 +67,9 @@ impl Origin {
 /// Why the backend has not responded.
 #[derive(Clone, Copy)]
 pub(super) enum Failure {
-    /// It is certain that the backend has received nothing, for this reason.
+    /// The backend has certainly received nothing, for this reason.
     NotSent(&'static str),
-    /// It may have executed the request.
+    /// The backend may have executed the request.
     NoResponse,
 }
 

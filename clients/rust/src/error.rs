@@ -27,7 +27,8 @@ pub enum ApprovalError {
 pub struct Pending {
     /// The request that the call created or joined.
     pub approval: Box<Approval>,
-    /// Its page in the inbox, or empty if the authority has no inbox. The link grants no access.
+    /// The request's page in the inbox, or empty if the authority has no inbox. The link grants no
+    /// access.
     pub url: String,
     /// Why it cannot be approved, such as too few approvers. Empty if the authority knows of no
     /// obstacle.

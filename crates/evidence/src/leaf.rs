@@ -69,7 +69,7 @@ pub struct Leaf<'a> {
     pub decide_time: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consume_time: Option<i64>,
-    /// Until when a denial refuses the same request.
+    /// The time until which a denial refuses the same request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cooldown_end: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -31,14 +31,14 @@ pub mod use_leaf;
 /// Why verification failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
-    /// It was changed after it was signed.
+    /// The evidence was changed after it was signed.
     #[error("altered: {0}")]
     Altered(String),
     /// An audit found an unsigned verdict or an unknown budget. It is forged, or older than the
     /// policy that requires the signature.
     #[error("{0}")]
     Unconfirmed(String),
-    /// It proves nothing, such as a checkpoint that no trusted key has signed.
+    /// The evidence proves nothing, such as a checkpoint that no trusted key has signed.
     #[error("cannot verify: {0}")]
     CannotVerify(String),
 }

@@ -40,7 +40,7 @@ struct ReceiptEvent {
     leaf: String,
     /// Null if it was erased, or is not in this file.
     private: Option<String>,
-    /// As in C2SP tlog-proof.
+    /// The inclusion proof, in the format of C2SP tlog-proof.
     proof: String,
 }
 

@@ -107,7 +107,7 @@ impl Deleted {
 /// The rows that the events imply and that have not been seen yet.
 #[derive(Debug, Default)]
 pub(super) struct ReplayedTables {
-    /// With the revision of the event `STOPPED`.
+    /// Each stop, with the revision of its `STOPPED` event.
     stops: BTreeMap<Uuid, (u64, StopRow)>,
     /// What the event `RESUMED` says about each stop.
     resumed: BTreeMap<Uuid, StopRow>,
@@ -120,7 +120,7 @@ pub(super) struct ReplayedTables {
     /// or altered also breaks the totals of the next one.
     wrong_total: Option<String>,
     open: Vec<OpenApproval>,
-    /// As of the last event of each workspace.
+    /// Each workspace as of its last event.
     workspaces: BTreeMap<String, WorkspaceRow>,
     has_permanent_stop: bool,
     /// The error for an erasure that only a permanent stop allows.

@@ -53,7 +53,7 @@ pub struct UsePrivate<'a> {
     pub on_behalf_of: Option<Cow<'a, str>>,
     pub reason: Option<Cow<'a, str>>,
     pub context: Cow<'a, str>,
-    /// In hex. It is private because a short context can be guessed from it.
+    /// The request hash, in hex. It is private because a short context can be guessed from it.
     pub request_hash: Cow<'a, str>,
 }
 

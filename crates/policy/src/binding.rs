@@ -50,7 +50,7 @@ pub struct Binding {
 }
 
 impl Binding {
-    /// Its groups as the policy writes them, including those with placeholders.
+    /// The binding's groups as the policy writes them, including those with placeholders.
     pub fn group_names(&self) -> impl Iterator<Item = String> {
         let groups = self.groups.iter().map(ToString::to_string);
         groups.chain(self.patterns.iter().map(ToString::to_string))

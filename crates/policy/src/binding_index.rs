@@ -26,7 +26,7 @@ pub(super) struct BindingIndex {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ApproverSet {
     actions: Selector<Action>,
-    /// As [`approvers::named`] returns them.
+    /// The approvers as [`approvers::named`] returns them.
     named: Option<Vec<Actor>>,
 }
 

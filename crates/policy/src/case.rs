@@ -64,7 +64,7 @@ impl std::fmt::Display for CaseBudget {
 pub enum CaseTerms {
     /// The operation needs no approval.
     Allow,
-    /// It needs these approvals. All other terms are those of the action.
+    /// The operation needs these approvals. All other terms are those of the action.
     Approvals {
         /// The quorum.
         required: u32,
@@ -79,9 +79,9 @@ pub enum CaseTerms {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CaseMatch {
     Yes,
-    /// Its condition is false, or its budget cannot count the operation.
+    /// The case's condition is false, or its budget cannot count the operation.
     No,
-    /// Its condition is true, but the context also has these fields, which the case does not
+    /// The case's condition is true, but the context also has these fields, which the case does not
     /// mention. A case allows only what its author has considered.
     Unread(Vec<String>),
     /// The condition cannot be evaluated, for example because the workspace is unknown.

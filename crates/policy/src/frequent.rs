@@ -61,7 +61,7 @@ impl Policy {
         within_limit.count()
     }
 
-    /// By the rule's id or the request hash.
+    /// The operation's topics, by the rule's id or the request hash.
     fn topics<'a>(&self, operation: &'a Operation) -> BTreeMap<String, Topic<'a>> {
         let mut topics = BTreeMap::new();
         for warning in self.describe(operation).shell_warnings().cloned() {

@@ -162,11 +162,11 @@ impl Default for Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnlistedActions {
-    /// It is not gated.
+    /// An unlisted action is not gated.
     Allow,
-    /// It is gated under the defaults.
+    /// An unlisted action is gated under the defaults.
     Gate,
-    /// It is refused.
+    /// An unlisted action is refused.
     Refuse,
 }
 

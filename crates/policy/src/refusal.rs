@@ -22,7 +22,7 @@ use crate::parse::document::FileErrors;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActionRefusal {
     pub when: Condition,
-    /// For the requester to read. Never blank.
+    /// The explanation that the requester reads. Never blank.
     pub reason: Text,
 }
 

@@ -11,7 +11,7 @@ pub enum Severity {
     /// The severity of most actions.
     #[default]
     Normal,
-    /// Its requests are listed first, and their notifications have the highest priority.
+    /// The action's requests are listed first, and their notifications have the highest priority.
     High,
 }
 

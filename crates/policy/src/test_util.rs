@@ -5,7 +5,7 @@ use approval_routes::{HttpRequest, Settings, backend::Backend, decision::Routed}
 
 use crate::{Policy, file};
 
-/// Its comments are the markers for [`enforcing`].
+/// An example policy. Its comments are the markers for [`enforcing`].
 pub const POLICY: &str = r#"
 [actions.delete_repo]
 [actions.write]

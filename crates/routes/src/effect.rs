@@ -87,7 +87,7 @@ pub struct GateRule {
 /// `refuse = "why"` on a route or a tool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefuseRule {
-    /// For the sender to read. Never blank.
+    /// The explanation that the sender reads. Never blank.
     pub reason: Text,
     /// Whether it applies even if its backend is only observed.
     pub enforce: bool,

@@ -90,7 +90,8 @@ pub struct Settings {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routes {
-    /// In file order. The first match wins, but [fallbacks](Route::is_fallback) come last.
+    /// The routes in file order. The first match wins, but [fallbacks](Route::is_fallback) come
+    /// last.
     pub routes: Vec<Route>,
     pub tools: Vec<Tool>,
     /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
@@ -115,18 +116,18 @@ pub struct Route {
 /// A tool of an MCP server, or a top-level field of a GraphQL operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tool {
-    /// Its name, in which `*` matches any string.
+    /// The tool's name, in which `*` matches any string.
     pub tool: String,
     pub effect: Effect,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Treatment {
-    /// It is allowed.
+    /// The request is allowed.
     Ungated,
-    /// It needs an approval.
+    /// The request needs an approval.
     Gated(Box<GatedRequest>),
-    /// It is refused.
+    /// The request is refused.
     Refused(Refusal),
 }
 

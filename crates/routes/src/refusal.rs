@@ -4,7 +4,7 @@
 pub struct Refusal {
     /// Determines the status code and the traffic group.
     pub cause: Cause,
-    /// For the sender to read. It may quote the request's path and field names.
+    /// The explanation that the sender reads. It may quote the request's path and field names.
     pub message: String,
 }
 

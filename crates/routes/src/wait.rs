@@ -23,7 +23,7 @@ impl Wait {
     }
 }
 
-/// As in a policy file.
+/// Formats the wait as in a policy file.
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.subsec_nanos() {

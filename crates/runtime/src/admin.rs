@@ -32,14 +32,14 @@ const LIMITS: HttpLimits = HttpLimits {
 /// The state of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It has not reached the database yet.
+    /// The server has not reached the database yet.
     #[default]
     Starting,
-    /// It has found its schema in the database once. It stays ready if the database fails later:
-    /// every other server has lost the database too, and a load balancer without any ready server
-    /// would keep callers away after it recovers.
+    /// The server has found its schema in the database once. It stays ready if the database fails
+    /// later: every other server has lost the database too, and a load balancer without any ready
+    /// server would keep callers away after it recovers.
     Serving,
-    /// It refuses new calls and finishes the others.
+    /// The server refuses new calls and finishes the others.
     Draining,
 }
 

@@ -30,7 +30,7 @@ type EvictionRank = (Trust, u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Trust {
     Unknown,
-    /// It has carried a request that needs no credential, such as a login.
+    /// The connection has carried a request that needs no credential, such as a login.
     Anonymous,
     /// A call on it had a valid credential.
     Authenticated,
@@ -115,7 +115,7 @@ pub struct ConnectionHandle {
 struct Usage {
     calls: usize,
     trust: Trust,
-    /// Its position among the idle connections.
+    /// The connection's position among the idle connections.
     rank: EvictionRank,
 }
 

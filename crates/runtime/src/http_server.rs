@@ -26,7 +26,7 @@ pub struct HttpLimits {
     pub keep_alive: bool,
 }
 
-/// In the extensions of a request whose connection comes from this machine.
+/// A marker in the extensions of a request whose connection comes from this machine.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalClient;
 

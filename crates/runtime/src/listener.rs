@@ -106,7 +106,8 @@ impl Listener {
         }
     }
 
-    /// Without a slot, the connection is closed at once, so that the client can try another server.
+    /// Starts a connection's handshake. Without a slot, the connection is closed at once, so that
+    /// the client can try another server.
     fn start_handshake(&mut self, socket: TcpStream) {
         let Some(slot) = self.connections.slot() else {
             tracing::warn!("refused a connection: all others have calls in progress");

@@ -29,7 +29,7 @@ const DRIVER_LOG_FILTER: &str = "tokio_postgres=warn";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Lines for people to read.
     #[default]
     Human,
     /// One JSON object per line.

@@ -25,7 +25,7 @@ const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct TlsConfig {
     /// The server's certificate, followed by its chain.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
     /// The CAs for client certificates. `None` if callers are not asked for one.
     pub client_ca: Option<PathBuf>,

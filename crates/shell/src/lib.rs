@@ -30,7 +30,7 @@ pub struct Analysis<'r> {
     /// The outermost simple commands with their redirections, in order and without overlap.
     /// Operators, keywords, comments and the bodies of here-documents lie between them.
     pub commands: Vec<Range<usize>>,
-    /// In the order of the line. No two have the same rule and span.
+    /// The matches, in the order of the line. No two have the same rule and span.
     pub matches: Vec<Match<'r>>,
     /// Whether any command may run elsewhere than the line starts: after `cd`, with an option such
     /// as `git -C`, on another machine or in a container.

@@ -102,7 +102,8 @@ fn is_same(before: &Analysis, after: &Analysis) -> bool {
     before.commands.len() == after.commands.len() && rules_before.eq(rules_after)
 }
 
-/// Of two overlapping replacements, the one that starts first or is longer wins.
+/// Applies replacements to a text. Of two overlapping replacements, the one that starts first or is
+/// longer wins.
 fn replace(text: &str, mut replacements: Vec<(Range<usize>, String)>) -> String {
     replacements.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
     let mut result = String::new();

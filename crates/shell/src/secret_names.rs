@@ -36,7 +36,7 @@ const ENDINGS: [&str; 19] = [
 
 const COMMAND_ENDINGS: [&str; 2] = ["secret", "token"];
 
-/// In a command, these usually name a file.
+/// Endings of secret names that apply only to fields. In a command, these usually name a file.
 const FIELD_ENDINGS: [&str; 2] = ["passphrase", "privatekey"];
 
 /// Only complete names match, because approvers need to see `secret_name` and `from_token`.

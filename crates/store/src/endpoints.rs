@@ -160,9 +160,9 @@ pub struct EndpointLease {
 /// The next attempt to send the event after a webhook's cursor.
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
-    /// At least 1.
+    /// The number of failed attempts, which is at least 1.
     pub failures: u32,
-    /// At most [`MAX_RETRY_WAIT`] from now.
+    /// The time of the next attempt, at most [`MAX_RETRY_WAIT`] from now.
     pub due: Instant,
     pub event_time: Option<Timestamp>,
 }
@@ -180,9 +180,9 @@ pub struct Backlog {
 /// The logs whose next event a webhook has failed to accept.
 #[derive(Debug)]
 pub struct StuckLogs {
-    /// Up to 1,000 whose retry is due, the earliest first.
+    /// Up to 1,000 logs whose retry is due, the earliest first.
     pub due: Vec<Backlog>,
-    /// Of all stuck events.
+    /// The time of the oldest stuck event.
     pub oldest_event_time: Option<Timestamp>,
 }
 

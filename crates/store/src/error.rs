@@ -22,9 +22,9 @@ pub static WRITE_OUTAGE: Outage = Outage::with_recovery_time(
 /// Why the database is unavailable, where that changes what the server does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It accepts no writes, like a demoted primary. All sessions have to leave it.
+    /// The database accepts no writes, like a demoted primary. All sessions have to leave it.
     ReadOnly,
-    /// It rejects the user or the password.
+    /// The database rejects the user or the password.
     LoginRefused,
     /// The service cannot use it safely until an administrator changes it.
     Misconfigured,

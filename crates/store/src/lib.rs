@@ -76,7 +76,7 @@ pub struct StoreConfig {
 }
 
 impl StoreConfig {
-    /// With one URL that never changes.
+    /// A configuration with one URL that never changes.
     pub fn new(url: String, pool_size: usize) -> Self {
         Self { url, url_file: None, notify_url: None, notify_url_file: None, ca: None, pool_size }
     }

@@ -141,7 +141,8 @@ const REMOVE: &str = "\
 UPDATE /* remove_passkeys() */ approval_authority.passkeys
 SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
 
-/// They may have been used or ended since the backup.
+/// Ends the sessions and invitations of a restored database, because they may have been used or
+/// ended since the backup.
 const END_RESTORED_LOGINS: &str = "\
 WITH /* end_restored_logins() */ ended AS (
     DELETE FROM approval_authority.sessions

@@ -18,7 +18,8 @@ WHERE NOT EXISTS (
     SELECT p.id FROM approval_authority.passkeys AS p WHERE p.id = q.id AND p.remove_time IS NULL
 )";
 
-/// It reads all events. An index would slow down every call, for a command that is rarely run.
+/// This statement reads all events. An index would slow down every call, for a command that is
+/// rarely run.
 const EFFECTS: &str = "\
 SELECT /* passkey_effects() */ e.namespace, e.type, coalesce(e.approval_id, e.stop_id) AS id,
     e.workspace_id, e.requester, e.event_time
@@ -89,8 +90,8 @@ fn effect(row: &Row) -> Result<PasskeyEffect, StoreError> {
     })
 }
 
-/// Those of some passkeys that were removed. Call it after the log is locked. Without passkeys, it
-/// sends no statement.
+/// The passkeys among `ids` that were removed. Call it after the log is locked. Without passkeys,
+/// it sends no statement.
 pub(crate) async fn among(tx: &Lease, ids: Vec<Uuid>) -> Result<BTreeSet<Uuid>, StoreError> {
     if ids.is_empty() {
         return Ok(BTreeSet::new());

@@ -41,7 +41,7 @@ pub struct Session {
     pub expire_time: Timestamp,
 }
 
-/// Also returns whether the last use was over a minute ago.
+/// Finds a session. Also returns whether the last use was over a minute ago.
 const FIND: &str = "\
 SELECT /* find_session() */ s.principal, s.groups, s.alias, s.may_approve, s.login_time,
     s.login_for, s.passkey, s.create_time + $3 * interval '1 millisecond' AS expire_time,

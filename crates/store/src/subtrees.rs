@@ -92,7 +92,8 @@ impl Subtrees<'_> {
         Ok((ids.len() <= limit).then_some(ids))
     }
 
-    /// Those of `ids` that are in the subtrees. The cost depends on `ids`, not on the subtrees.
+    /// The workspaces among `ids` that are in the subtrees. The cost depends on `ids`, not on the
+    /// subtrees.
     pub(crate) async fn filter(
         &self,
         mut ids: HashSet<WorkspaceId>,

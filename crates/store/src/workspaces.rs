@@ -23,11 +23,11 @@ use super::{
 pub struct Workspace {
     pub namespace: Namespace,
     pub id: WorkspaceId,
-    /// Its parent. `None` for a root.
+    /// The workspace's parent. `None` for a root.
     pub parent_id: Option<WorkspaceId>,
-    /// At most 200 characters.
+    /// A name for people, of at most 200 characters.
     pub display_name: String,
-    /// Without those of its ancestors.
+    /// The workspace's own tags, without those of its ancestors.
     pub tags: Tags,
 }
 

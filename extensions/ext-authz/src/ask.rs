@@ -65,7 +65,8 @@ impl Ask {
 }
 
 impl AuthorizationService {
-    /// Also sets the outcome of `counted`, or clears it if another check counts the request.
+    /// Asks the gate. Also sets the outcome of `counted`, or clears it if another check counts the
+    /// request.
     pub(super) async fn ask(
         &self,
         ask: Ask,

@@ -22,11 +22,11 @@ const FAILURES_UNTIL_FALLBACK: usize = 5;
 /// Why a receiver did not accept a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendError {
-    /// It wants no more messages (410).
+    /// The receiver wants no more messages (410).
     Gone,
-    /// It rejects this message (400, 403, 413, 422). Holds the reason, without secrets.
+    /// The receiver rejects this message (400, 403, 413, 422). Holds the reason, without secrets.
     Refused(String),
-    /// It may accept the message later, but not before the delay that it asked for.
+    /// The receiver may accept the message later, but not before the delay that it asked for.
     Retryable {
         /// The reason, without secrets.
         why: String,

@@ -27,7 +27,7 @@ struct TopicsFile {
     topics: Vec<TopicEntry>,
 }
 
-/// It has no `Debug`, because whoever knows a topic can read its messages.
+/// A person's topic. It has no `Debug`, because whoever knows a topic can read its messages.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TopicEntry {

@@ -141,7 +141,7 @@ struct AccessFiles {
     tokens: Option<PathBuf>,
     mtls: Option<mtls::SubjectKind>,
     issuers: Vec<ConfiguredIssuer>,
-    /// Without the tokens, which each read supplies.
+    /// The known names without the tokens, which each read supplies.
     known_names: KnownNames,
     /// Their filters are compared with each policy.
     endpoints: Vec<NotifyConfig>,

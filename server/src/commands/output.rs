@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 
 static FIRST_FAILURE: OnceLock<io::Error> = OnceLock::new();
 
-/// It is not a failure if the pipe is closed, as in `audit | true`.
+/// Prints to stdout. It is not a failure if the pipe is closed, as in `audit | true`.
 pub(super) fn print(text: Arguments<'_>) {
     let mut stdout = io::stdout().lock();
     if let Err(error) = stdout.write_fmt(text).and_then(|()| stdout.flush())

@@ -56,7 +56,7 @@ pub(super) enum Removal {
 }
 
 impl Removal {
-    /// For an entry of the tokens file.
+    /// The removal of an entry of the tokens file.
     pub(super) fn of_token(entry: &Table) -> Self {
         Self::Token { digest: sha256_hex(string(entry, "sha256")) }
     }
@@ -65,7 +65,7 @@ impl Removal {
         Self::LostTopic { digest: sha256_hex(string(entry, "topic")) }
     }
 
-    /// For an entry of a topics file.
+    /// The removal of an entry of a topics file.
     pub(super) fn of_topic(entry: &Table) -> Self {
         Self::Topic { digest: sha256_hex(string(entry, "topic")) }
     }

@@ -22,8 +22,8 @@ pub struct EvidenceConfig {
 }
 
 impl EvidenceConfig {
-    /// It does not depend on the key's name. Otherwise a new key would start with an empty file,
-    /// and accept a restored database.
+    /// This file's name does not depend on the key's name. Otherwise a new key would start with an
+    /// empty file, and accept a restored database.
     pub const DEFAULT_CHECKPOINT_FILE: &str = "evidence.checkpoints";
 
     /// Resolves the paths relative to `dir`.

@@ -34,7 +34,7 @@ pub struct JwtConfig {
     /// The claim that names the principal.
     #[serde(default = "default_subject_claim")]
     pub subject_claim: String,
-    /// Its public keys.
+    /// The issuer's public keys.
     pub jwks: JwksSource,
     /// The claim that lists the groups. `None`: no groups.
     pub groups_claim: Option<String>,

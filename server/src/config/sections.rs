@@ -206,7 +206,7 @@ impl LimitsConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RetentionConfig {
-    /// For events, and for approvals whose events are all older.
+    /// How long to keep events, and approvals whose events are all older.
     #[serde(deserialize_with = "duration::deserialize")]
     pub events: SignedDuration,
 }

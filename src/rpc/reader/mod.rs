@@ -46,7 +46,7 @@ pub struct Reader<'a> {
     /// The display names of the approvals' workspaces and their parents. A detailed reader has the
     /// names of all ancestors.
     names: HashMap<WorkspaceId, String>,
-    /// By the id of the pending request.
+    /// How earlier requests ended, by the id of the pending request.
     history: HashMap<Uuid, Vec<Ending>>,
     /// Only [`ApprovalService::detailed_reader`] sets this and `compared`.
     stop: Option<proto::Stop>,

@@ -38,7 +38,7 @@ pub struct Impact {
     pub cancelled: Option<u32>,
     /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
     pub warning: &'static str,
-    /// Those that are still open, or the newest of them if they are large.
+    /// The affected approvals that are still open, or the newest of them if they are large.
     pub open: Vec<ApprovalView>,
     /// Whether `open` omits approvals because of their size.
     pub has_unlisted: bool,

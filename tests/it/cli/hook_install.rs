@@ -66,7 +66,7 @@ impl Home {
         fs::read_to_string(self.0.path().join(file)).unwrap_or_default()
     }
 
-    /// Without the developer's variables, which could lead to their real settings.
+    /// Runs a command without the developer's variables, which could lead to their real settings.
     async fn run(&self, command: Command) -> CommandOutput {
         let mut isolated = Command::new(command.as_std().get_program());
         isolated.args(command.as_std().get_args()).env_clear().env("HOME", self.0.path());

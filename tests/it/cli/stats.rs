@@ -111,7 +111,7 @@ const FIELDS: [&str; 11] = [
     "budgetUses",
 ];
 
-/// By day, by action, and for "total".
+/// Counts by day, by action, and for "total".
 type Counts = BTreeMap<String, [i64; 11]>;
 
 /// The same counts from the events alone, and then the median and the 90th percentile.

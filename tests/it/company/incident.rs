@@ -25,7 +25,7 @@ use crate::{
 
 const ON_CALL: Employee = Employee { name: "olga.petrova", groups: &["on-call"] };
 
-/// So long that a command with it exceeds a terminal's width.
+/// A name so long that a command with it exceeds a terminal's width.
 const GLOBEX: &str = "globex-international-holdings-europe-production";
 const INITECH: &str = "initech";
 

@@ -16,7 +16,7 @@ use crate::{
 
 const QUORUM: [Employee; 3] = [DANA, JONAS, LEILA];
 
-/// It fills several screens.
+/// A request that fills several screens.
 fn migration(database: &str) -> RequireApprovalRequest {
     let mut sql: Vec<String> =
         (1..80).map(|number| format!("ALTER TABLE items ADD c{number} text;")).collect();

@@ -65,12 +65,12 @@ impl OidcInbox {
         Self::with_policy("").await
     }
 
-    /// With more in its policy.
+    /// Starts an inbox with `more` appended to its policy.
     async fn with_policy(more: &str) -> Self {
         Self::with(more, "").await
     }
 
-    /// With more in its policy, and in its configuration.
+    /// Starts an inbox with `more` appended to its policy, and `config` to its configuration.
     async fn with(more: &str, config: &str) -> Self {
         let hosts = "link_hosts = [\"git.example.com\"]";
         let policy = format!("{hosts}\n{}{APPROVERS}{more}\n", policy_text());

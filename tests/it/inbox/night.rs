@@ -233,7 +233,7 @@ async fn request_page_shows_the_summary_before_the_details() {
     check(&alice.read(&pages[2]).await, &["You approved. Waiting for 1 more", missing], &[]);
 }
 
-/// From the message to the decision, and from the list.
+/// Counts the taps from the message to the decision, and from the list.
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn the_right_request_among_196_is_three_taps_away() {

@@ -104,7 +104,7 @@ impl User {
 }
 
 pub struct Platform {
-    /// In [`TENANT`].
+    /// The backend, in [`TENANT`].
     pub backend: Caller,
     pub database: Database,
     server: Process,
@@ -164,7 +164,7 @@ impl Platform {
         id
     }
 
-    /// In [`TENANT`].
+    /// A user's client, in [`TENANT`].
     pub async fn caller(&self, user: User) -> Caller {
         let token = self.provider.api_token(user.claims());
         Caller::with_token(self.server.address, &token).await.in_namespace(TENANT)

@@ -76,7 +76,7 @@ impl Database {
         SharedCluster::get().drop_database(self.name);
     }
 
-    /// As it is now, under another name. Everybody is disconnected from it.
+    /// Copies the database as it is now, under another name. Everybody is disconnected from it.
     pub async fn copy(&self) -> Self {
         let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1";
         let admin = connect(&SharedCluster::get().url("postgres")).await;

@@ -46,7 +46,7 @@ impl Fixture {
     }
 }
 
-/// For tests that signal the server, or read its log or its metrics.
+/// A fixture for tests that signal the server, or read its log or its metrics.
 impl Fixture<Process> {
     pub async fn spawn() -> Self {
         Self::spawn_with(|server| server).await

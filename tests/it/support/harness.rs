@@ -120,13 +120,14 @@ impl Interceptor for Credential {
 /// A client of a test server.
 #[derive(Clone)]
 pub struct Caller {
-    /// For the methods that build their own requests. Empty for the default namespace.
+    /// The namespace for the methods that build their own requests. Empty for the default
+    /// namespace.
     namespace: String,
     pub approvals: ApprovalServiceClient<InterceptedService<Channel, Credential>>,
     pub workspaces: WorkspaceServiceClient<InterceptedService<Channel, Credential>>,
     pub reports: ReportServiceClient<InterceptedService<Channel, Credential>>,
     pub tool_calls: ToolCallServiceClient<InterceptedService<Channel, Credential>>,
-    /// For the service that the client library omits.
+    /// A client for the service that the client library omits.
     grpc: Grpc<InterceptedService<Channel, Credential>>,
     pub authorization: AuthorizationClient<InterceptedService<Channel, Credential>>,
 }

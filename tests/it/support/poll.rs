@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 /// Shorter than the deadline in `.config/nextest.toml`, which cannot say where a test is stuck.
 const POLL_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Without it, a loop would take a processor from all other tests.
+/// Without this delay, a loop would take a processor from all other tests.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Checks a condition until it holds. `what` describes it, such as "the stop is swept".

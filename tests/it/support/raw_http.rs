@@ -12,7 +12,7 @@ use tokio::{
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
-    /// In lower case.
+    /// The response's headers, in lower case.
     pub headers: String,
     pub body: String,
 }

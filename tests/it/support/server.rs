@@ -309,7 +309,7 @@ fn access(policy: &str, tokens: &str, issuers: Issuers) -> Arc<Access> {
 }
 
 impl TestServer {
-    /// From now on, dropping it does not stop the server.
+    /// Keeps the server running even after this value is dropped.
     pub(super) fn keep_running(&mut self) {
         self.stop_on_drop.take().map(DropGuard::disarm);
     }
@@ -383,12 +383,12 @@ impl Process {
         admin_of(&mut self.log).await
     }
 
-    /// Its resident memory.
+    /// The process's resident memory.
     pub fn resident_kib(&self) -> i64 {
         self.memory_kib("VmRSS:")
     }
 
-    /// Its peak resident memory.
+    /// The process's peak resident memory.
     pub fn peak_kib(&self) -> i64 {
         self.memory_kib("VmHWM:")
     }

@@ -40,7 +40,8 @@ impl Drop for CreatedDatabases {
     }
 }
 
-/// It stops and removes its directory when the run ends, even by SIGKILL.
+/// A PostgreSQL cluster for all tests. It stops and removes its directory when the run ends, even
+/// by SIGKILL.
 pub struct SharedCluster {
     dir: PathBuf,
     unused_databases: mpsc::Sender<String>,

@@ -24,7 +24,8 @@ const INTRODUCTION: &str = "\
 const READS: [&str; 2] = ["GET", "OPTIONS"];
 const WRITES: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 
-/// In an API with more `GET`s that write, the method says nothing.
+/// The most `GET`s that a draft holds one by one. If more of them write, the API's methods say
+/// nothing about their effects.
 const MAX_HELD_READS: usize = 100;
 
 /// Nobody would review more.

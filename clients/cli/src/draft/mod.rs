@@ -34,7 +34,7 @@ pub(crate) struct DraftError(String);
 /// What the author chooses for any kind of draft.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
-    /// It starts each action's name, so it can have at most 32 characters.
+    /// The backend's name starts each action's name, so it can have at most 32 characters.
     pub(crate) backend: BackendName,
     /// The workspace of all held requests. `None`: the backend's name.
     pub(crate) workspace: Option<WorkspaceId>,

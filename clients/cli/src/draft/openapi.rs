@@ -22,13 +22,13 @@ const MAX_PATH_BYTES: usize = 2_048;
 const MAX_REFERENCE_HOPS: usize = 16;
 
 pub(super) struct Operation<'a> {
-    /// In upper case.
+    /// The HTTP method, in upper case.
     pub(super) method: String,
-    /// With the base path.
+    /// The path, including the base path.
     pub(super) path: RoutePath,
     /// Whether its query selects it. AWS writes this as `/#Action=DeleteDBInstance`.
     pub(super) has_selector: bool,
-    /// Its summary or its id. Can be empty.
+    /// The operation's summary or its id. Can be empty.
     pub(super) summary: &'a str,
     pub(super) wording: Wording,
 }
@@ -38,7 +38,7 @@ pub(super) struct Description<'a> {
     pub(super) operations: Vec<Operation<'a>>,
     /// The names of the request fields that hold secrets.
     pub(super) secrets: BTreeSet<String>,
-    /// Not escaped.
+    /// Problems in the description. They are not escaped yet.
     pub(super) warnings: BTreeSet<String>,
 }
 

@@ -62,7 +62,7 @@ pub(super) struct GateArgs {
 
 pub(super) enum Verdict {
     Allow,
-    /// With the reason for the model.
+    /// Refuses the call, with the reason for the model.
     Refuse(String),
 }
 

@@ -51,8 +51,8 @@ pub(super) fn denied(approval: &Approval, reason: &str) -> String {
     format!("Denied. {advice}\n{}{}", operation(approval), quotation(reason))
 }
 
-/// For a request that was approved after its call had been refused. It claims no approval, because
-/// Claude Code tells its model to distrust such a claim from a hook.
+/// The message for a request that was approved after its call had been refused. It claims no
+/// approval, because Claude Code tells its model to distrust such a claim from a hook.
 pub(super) fn repeat(approval: &Approval) -> String {
     let call = approval.context.as_ref().and_then(|fields| context(fields).ok());
     let call = match call.as_ref().map(|call| call.as_str()) {
@@ -63,7 +63,7 @@ pub(super) fn repeat(approval: &Approval) -> String {
     format!("{REPEAT}\n{}{call}", operation(approval))
 }
 
-/// For a request that has expired, or was withdrawn, revoked or cancelled.
+/// The message for a request that has expired, or was withdrawn, revoked or cancelled.
 pub(super) fn closed(approval: &Approval, state: &str) -> String {
     let advice = "Do not repeat it unless the user asks you to.";
     format!("Not approved: the request {state}. {advice}\n{}", operation(approval))

@@ -47,10 +47,10 @@ pub(super) struct ToolEvent {
     /// The call's id has one of these names. Gemini CLI and Copilot CLI send none.
     tool_use_id: Option<String>,
     tool_call_id: Option<String>,
-    /// After the tool: its output, in the agent's own format.
+    /// The tool's output once it has run, in the agent's own format.
     #[serde(default)]
     pub(super) tool_response: Value,
-    /// After the tool: whether the user interrupted it.
+    /// Whether the user interrupted the tool. Set only after the tool has run.
     pub(super) is_interrupt: Option<bool>,
 }
 

@@ -13,7 +13,8 @@ use uuid::Uuid;
 use super::payload::ToolCall;
 use crate::exit::{CommandFailure, Exit};
 
-/// Without a key, whoever reads a placeholder could test guesses of the secret.
+/// The file with the key for placeholders. Without a key, whoever reads a placeholder could test
+/// guesses of the secret.
 const KEY_FILE: &str = "masking-key";
 const KEY_BYTES: usize = 32;
 

@@ -117,7 +117,8 @@ impl Selection {
         Ok(())
     }
 
-    /// Also tries the file's examples, which would cost too much before every command.
+    /// Checks the selection, and also tries the file's examples, which would cost too much before
+    /// every command.
     pub(super) fn validate(&self) -> Result<(), CommandFailure> {
         self.rule_set()?.check_examples().map_err(|why| self.invalid_rules(&why))
     }

@@ -34,7 +34,8 @@ pub(super) struct Session {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Running {
     pub(super) approval_id: String,
-    /// For agents that pass text to the model only after the tool has run.
+    /// The approvers' comments, kept for agents that pass text to the model only after the tool has
+    /// run.
     pub(super) comments: String,
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Entry {
 /// One command that an agent runs for an event.
 pub(super) struct Handler {
     event: String,
-    /// Its own fields, and the `matcher` of its group.
+    /// The handler's own fields, and the `matcher` of its group.
     fields: Map<String, Value>,
 }
 
@@ -212,7 +212,7 @@ fn flag(object: &CstObject, key: &str) -> Option<bool> {
     Some(object.get(key)?.value()?.as_boolean_lit()?.value())
 }
 
-/// With duplicate keys, we would edit the first but the agent would read the second.
+/// Rejects duplicate keys, because we would edit the first but the agent would read the second.
 fn check_unique_keys(object: &CstObject) -> Result<(), String> {
     let mut seen = HashSet::new();
     let mut keys = object.properties().into_iter().filter_map(|property| property.decoded_name());

@@ -41,7 +41,7 @@ impl Backlog {
         }
     }
 
-    /// For a line that the authority must check. The error says why it is refused.
+    /// Reserves room for a line that the authority must check. The error says why it is refused.
     pub(super) fn reserve_checked(&self, line: &[u8]) -> Result<Reservation, String> {
         if line.len() >= MAX_MESSAGE_BYTES {
             return Err(format!(
@@ -54,7 +54,8 @@ impl Backlog {
         })
     }
 
-    /// For a line that goes straight to the server. `None` if too much is still unread.
+    /// Reserves room for a line that goes straight to the server. `None` if too much is still
+    /// unread.
     pub(super) fn reserve_unchecked(&self, line: &[u8]) -> Option<Reservation> {
         reserve(&self.unchecked, line.len().max(MIN_UNCHECKED_BYTES))
     }

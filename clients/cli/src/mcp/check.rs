@@ -67,7 +67,7 @@ pub(super) enum Checked {
         approval: Option<Uuid>,
         message: String,
     },
-    /// Also used if there was no valid response.
+    /// The call is refused, or the authority gave no valid response.
     Refused {
         message: String,
     },

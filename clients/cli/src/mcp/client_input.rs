@@ -42,9 +42,9 @@ pub(super) async fn read(session: Arc<Session>, to_server: ToServer) {
 
 #[derive(Debug, PartialEq)]
 enum Line {
-    /// Without its line feed.
+    /// A line, without its line feed.
     Complete(Vec<u8>),
-    /// It was skipped.
+    /// The line was too long, and was skipped.
     TooLong,
     End,
 }

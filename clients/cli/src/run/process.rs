@@ -55,10 +55,10 @@ const LATE_INPUT: &str = "the command did not run: data arrived on standard inpu
 /// How the command ended. The messages go to the authority, and never contain its output.
 pub(super) enum Ending {
     NotStarted(String),
-    /// It did not start, because data had arrived on standard input.
+    /// The command did not start, because data had arrived on standard input.
     LateInput,
     Succeeded,
-    /// With the exit code.
+    /// The command failed with this exit code.
     Failed(i32),
     Unknown(String),
 }
@@ -121,7 +121,7 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// From now on, the forwarded signals no longer end this process.
+    /// Starts to catch the forwarded signals, so that they no longer end this process.
     pub(super) fn listen() -> io::Result<Self> {
         let mut listeners = Vec::new();
         // A handler would undo `nohup`, also for the command.

@@ -92,7 +92,7 @@ pub(crate) struct State {
     keys: HashMap<String, usize>,
     /// The indexes of the denied approvals that have a cooldown.
     denials: Vec<usize>,
-    /// By namespace.
+    /// The workspace trees, by namespace.
     trees: HashMap<String, tree::Tree>,
 }
 

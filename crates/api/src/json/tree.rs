@@ -101,7 +101,7 @@ impl<'a> Tree<'a> {
 /// Finds where values start and end. It checks nothing, because `serde_json` has done that.
 struct Splitter<'a> {
     text: &'a str,
-    /// In bytes.
+    /// The offset in bytes.
     position: usize,
     lists: Lists,
 }

@@ -62,7 +62,8 @@ pub struct Continuation {
 pub struct Series {
     /// `None`: nothing has run yet.
     pub last_run: Option<Arc<Run>>,
-    /// By denial hash. A batch reads only the entries for the operations that it handles.
+    /// The first request of each operation, by denial hash. A batch reads only the entries for the
+    /// operations that it handles.
     pub first_requests: BTreeMap<RequestHash, FirstRequest>,
 }
 

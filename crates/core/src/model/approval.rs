@@ -188,7 +188,7 @@ pub struct Closing {
     pub by: Option<Principal>,
     /// The name that the principal's issuer vouched for. `None` after a use or a withdrawal.
     pub alias: Option<Alias>,
-    /// That principal's reason.
+    /// The reason given by the principal that closed the approval.
     pub reason: Option<Text>,
     /// Set if it was cancelled.
     pub cancellation: Option<CancelCause>,

@@ -17,7 +17,7 @@ pub enum CancelCause {
     Restore,
     /// The approval with this id, which is for the same operation, was denied.
     Denial(Uuid),
-    /// Its workspace or an ancestor was moved, so other approvers and terms may apply.
+    /// The approval's workspace or an ancestor was moved, so other approvers and terms may apply.
     WorkspaceMoved,
     /// The tags of its workspace or of an ancestor were changed, so other terms may apply.
     WorkspaceTagsChanged,

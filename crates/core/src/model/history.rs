@@ -18,10 +18,10 @@ pub const MAX_COUNT: u32 = 100;
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum EndingKind {
     Denied,
-    /// It was denied, and the denial was lifted.
+    /// The request was denied, and the denial was lifted.
     Lifted,
     ChangeRequested,
-    /// By a principal other than its requester.
+    /// The approval was revoked by a principal other than its requester.
     Revoked,
     Stopped,
     /// A restore cancelled it, so it may have run after the backup.

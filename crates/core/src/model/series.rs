@@ -37,8 +37,8 @@ pub struct Membership {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Run {
-    /// Also identifies the run: within a series it strictly increases, even within one batch or
-    /// after the clock was set back.
+    /// When the operation ran. It also identifies the run: within a series it strictly increases,
+    /// even within one batch or after the clock was set back.
     pub time: Timestamp,
     pub operation: RequestHash,
     /// `None` after `erase`, or once retention has deleted its event.

@@ -33,7 +33,7 @@ pub enum State {
     Denied,
     /// Consumed, once, by its operation.
     Consumed,
-    /// Its time ran out, undecided or unused.
+    /// The time ran out while the approval was undecided or unused.
     Expired,
     /// Withdrawn by its requester, undecided or unused.
     Withdrawn,
@@ -136,9 +136,9 @@ impl Decision {
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 #[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
 pub enum OperationResult {
-    /// It completed.
+    /// The operation completed.
     Succeeded,
-    /// It failed.
+    /// The operation failed.
     Failed,
     /// The caller does not know.
     Unknown,

@@ -51,13 +51,13 @@ pub enum WorkspaceEventKind {
 pub struct WorkspaceEvent {
     pub kind: WorkspaceEventKind,
     pub workspace_id: WorkspaceId,
-    /// Its parent after the event. None: it is a root, or the event deletes it.
+    /// The workspace's parent after the event. None: it is a root, or the event deletes it.
     pub parent_id: Option<WorkspaceId>,
     /// The parent that it had before a move or a deletion.
     pub moved_from: Option<WorkspaceId>,
     /// `None` for a deletion, because a deleted workspace keeps its place.
     pub paths: Option<MovePaths>,
-    /// Its own tags after the event.
+    /// The workspace's own tags after the event.
     pub tags: Tags,
     /// The principal that did it.
     pub actor: Principal,

@@ -29,7 +29,7 @@ pub enum TrafficOutcome {
     /// A case or a budget allowed it.
     Exempt,
     Held,
-    /// It was held, but differs from an open approval only in its headers.
+    /// The request was held, but differs from an open approval only in its headers.
     HeadersDiffer,
     Approved,
     Denied,
@@ -38,7 +38,7 @@ pub enum TrafficOutcome {
     /// The authority could not decide, usually because the database was unavailable.
     Failed,
     WouldHold,
-    /// It would have been held only if its budgets were used up.
+    /// The request would have been held only if its budgets were used up.
     WouldUseBudget,
     WouldRefuse,
 }
@@ -92,7 +92,7 @@ pub enum RefusalRule {
     UnknownUser,
     /// The proxy is not a requester in the workspace.
     RoleMissing,
-    /// Its idempotency key or the approval that it names was used before.
+    /// The request's idempotency key or the approval that it names was used before.
     Repeated,
     TooManyPending,
 }
@@ -113,7 +113,7 @@ pub struct Group {
     pub method: String,
     /// The route or tool that matched, as the policy writes it. Empty if none did.
     pub route: String,
-    /// Its action. Empty unless it is gated.
+    /// The requests' action. Empty unless they are gated.
     pub action: String,
     /// The template of the path, or the tool's name. Only for refusals outside gated routes, for
     /// writes that a wildcard allowed, and for requests that a fallback gated.

@@ -18,7 +18,7 @@ pub struct Count {
     pub requests: u64,
     pub first_time: Timestamp,
     pub last_time: Timestamp,
-    /// Those of one recent request. Empty for allowed requests.
+    /// The field names of one recent request. Empty for allowed requests.
     pub names: FieldNames,
 }
 
@@ -34,7 +34,8 @@ impl Count {
     }
 }
 
-/// At most [`MAX_GROUPS`] groups. No request is lost: the rest goes to the overflow groups.
+/// Counts requests in at most [`MAX_GROUPS`] groups. No request is lost: the rest goes to the
+/// overflow groups.
 #[derive(Clone, Debug, Default)]
 pub struct Tally(HashMap<Group, Count>);
 

@@ -123,7 +123,7 @@ impl Caller {
         &self.principal
     }
 
-    /// Its groups, as `<authenticator>:<group>`.
+    /// The caller's groups, as `<authenticator>:<group>`.
     pub fn groups(&self) -> &[Principal] {
         &self.groups
     }

@@ -15,9 +15,9 @@ pub const AUTHENTICATOR: &str = "mtls";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum SubjectKind {
-    /// Its URI, such as a SPIFFE id.
+    /// The certificate's URI, such as a SPIFFE id.
     Uri,
-    /// Its DNS name.
+    /// The certificate's DNS name.
     Dns,
 }
 

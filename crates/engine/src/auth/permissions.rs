@@ -46,7 +46,7 @@ macro_rules! rpcs {
         }
 
         impl Rpc {
-            /// In the order of the table in `docs/reference/permissions.md`.
+            /// All methods, in the order of the table in `docs/reference/permissions.md`.
             pub const ALL: &[Self] = &[$($(Self::$method,)+)+];
 
             /// The HTTP/2 path, such as `/approvals.v1.ApprovalService/Decide`.

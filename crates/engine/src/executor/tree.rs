@@ -31,7 +31,8 @@ const MAX_TRANSACTIONS: usize = 3;
 
 pub(super) struct TreeQueues {
     waiting: Queues<TreeJob>,
-    /// It is fair, so a namespace with a backlog queues behind the others after each transaction.
+    /// Limits the concurrent transactions. The semaphore is fair, so a namespace with a backlog
+    /// queues behind the others after each transaction.
     transactions: Semaphore,
 }
 

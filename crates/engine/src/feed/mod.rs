@@ -36,7 +36,8 @@ use tail::Tail;
 use tailer::Tailer;
 pub use waiter::Waiter;
 
-/// With at most [`MAX_LOGS_PER_POLL`] logs, the longest delay after a lost notification.
+/// The time between polls. With at most [`MAX_LOGS_PER_POLL`] logs, it is also the longest delay
+/// after a lost notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Further logs wait for the next polls, so that idle tenants cost the database little.

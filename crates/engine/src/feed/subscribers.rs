@@ -69,11 +69,11 @@ pub(super) type SubscriberId = u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// It keeps its own position.
+    /// The subscriber keeps its own position.
     Reading,
-    /// It has reached the end of the log, and no event has concerned it since.
+    /// The subscriber has reached the end of the log, and no event has concerned it since.
     Parked,
-    /// It was parked, and no event up to this position concerns it.
+    /// The subscriber was parked, and no event up to this position concerns it.
     Woken(Position),
 }
 

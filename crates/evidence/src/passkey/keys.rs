@@ -39,7 +39,7 @@ pub struct PasskeyList {
 #[serde(deny_unknown_fields)]
 pub struct Passkey {
     pub id: Uuid,
-    /// Its owner.
+    /// The passkey's owner.
     pub principal: Principal,
     /// A DER `SubjectPublicKeyInfo` (RFC 5280).
     pub public_key: Base64,

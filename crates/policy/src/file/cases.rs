@@ -132,7 +132,8 @@ pub(super) fn cases(
     cases
 }
 
-/// For an action with a refusal that reads the path or the tags.
+/// Reports the cases that allow operations. Used for an action whose refusal reads the path or the
+/// tags.
 pub(super) fn check_none_allows(tables: &[CaseTable], errors: &mut FileErrors) {
     for table in tables.iter().filter(|table| table.allow) {
         let message = "a case with allow must not follow a refusal that reads path or tags, \

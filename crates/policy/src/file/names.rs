@@ -163,8 +163,8 @@ mod tests {
     use super::*;
     use crate::file;
 
-    /// For a server with passkeys, the issuers `corp` with groups and `partner` without, and a
-    /// token for alice in the group `leads`.
+    /// The warnings for a server with passkeys, the issuers `corp` with groups and `partner`
+    /// without, and a token for alice in the group `leads`.
     fn warnings(text: &str) -> Vec<String> {
         let text = format!("{}\n", text.replace(';', "\n"));
         file::parse(&text).expect(&text);

@@ -104,11 +104,11 @@ const TYPES: &[&str] = &[
 /// How a backend interprets a request.
 #[derive(Clone, Copy, Debug)]
 struct Backend {
-    /// It matches its path after leading segments, such as a script name or a language.
+    /// The backend matches its path after leading segments, such as a script name or a language.
     drops_segments: bool,
     /// A proxy has removed the gate's first segment.
     lacks_prefix: bool,
-    /// It runs one handler for all methods that can change something.
+    /// The backend runs one handler for all methods that can change something.
     runs_all_methods: bool,
     /// How many times it decodes the path before splitting at slashes.
     decodes_early: usize,
@@ -117,7 +117,8 @@ struct Backend {
     cuts_parameters: bool,
     turns_backslashes: bool,
     resolves_dots: bool,
-    /// It takes the method, the path and the workspace from a header or a field, if one names them.
+    /// The backend takes the method, the path and the workspace from a header or a field, if one
+    /// names them.
     prefers_fields: bool,
 }
 

@@ -49,7 +49,8 @@ enum Detail {
 #[derive(Clone, Copy, Debug)]
 pub struct Style {
     pub name: fn(&str) -> String,
-    /// For a front end that can set a command as code. `None`: it is quoted if necessary.
+    /// Formats a command as code, for a front end that can. With `None`, the command is quoted if
+    /// necessary.
     pub command: Option<fn(&str) -> String>,
 }
 
@@ -125,7 +126,7 @@ impl Title {
         self.placeholders().next().is_some()
     }
 
-    /// Its placeholders, except `{workspace}`.
+    /// The title's placeholders, except `{workspace}`.
     fn placeholders(&self) -> impl Iterator<Item = &str> {
         let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
         names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)

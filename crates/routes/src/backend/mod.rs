@@ -90,7 +90,7 @@ impl FromIterator<Backend> for Backends {
 }
 
 impl Backends {
-    /// In the order of their names.
+    /// The backends, in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = &Backend> {
         self.0.values()
     }

@@ -354,7 +354,8 @@ impl GateRule {
         }
     }
 
-    /// For the parts of a request into which no pointer leads, so that only names mark secrets.
+    /// The rules for the parts of a request into which no pointer leads, so that only names mark
+    /// secrets.
     pub(crate) fn covered_by_name<'a>(&'a self, key: Option<&'a hmac::Key>) -> Covered<'a> {
         let secrets = Secrets { names: &self.secret_fields, ..Secrets::default() };
         Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }

@@ -27,12 +27,12 @@ mod path_template;
 /// Tells a backend how to handle a request. A stop can still refuse a request that would pass.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
-    /// It passes.
+    /// The request passes.
     Allow(Upgrade),
-    /// It passes only with the gate's permission, and never opens a WebSocket.
+    /// The request passes only with the gate's permission, and never opens a WebSocket.
     Gate(Box<GatedRequest>),
     Refuse(Refusal),
-    /// It passes, but only because the backend is in observe mode.
+    /// The request passes, but only because the backend is in observe mode.
     Observe(Waived, Upgrade),
 }
 
@@ -46,7 +46,7 @@ pub enum Waived {
 /// Whether a request that passes may switch to another protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Upgrade {
-    /// It passes as a plain request, even if it is a handshake.
+    /// The request passes as a plain request, even if it is a handshake.
     #[default]
     Forbidden,
     WebSocket,
@@ -66,7 +66,8 @@ pub enum CallKind {
 pub struct Routed {
     pub decision: Decision,
     pub kind: CallKind,
-    /// Its outcome is that of the decision, until the gate or a stop changes it.
+    /// The group in which the request is counted. Its outcome is that of the decision, until the
+    /// gate or a stop changes it.
     pub group: Group,
 }
 
@@ -135,7 +136,8 @@ impl Backend {
         }
     }
 
-    /// Also returns the effect of the route or the GraphQL rule that has matched.
+    /// Routes a request, and also returns the effect of the route or the GraphQL rule that has
+    /// matched.
     fn route<'a>(&self, parsed: &'a ParsedRequest<'_>) -> (Routed, Option<&'a Effect>) {
         let (treatment, mut group, kind, effect) = match crate::graphql::judge(parsed) {
             Some(judgement) => {

@@ -30,7 +30,8 @@ use crate::{
 /// The context field of a request that holds the document, as a JSON object in a string.
 pub const GRAPHQL_FIELD: &str = "graphql";
 
-/// Without white space, and in lower case. With another charset, a server could read other values.
+/// The accepted content types, without white space, and in lower case. With another charset, a
+/// server could read other values.
 const CONTENT_TYPES: [&str; 2] = ["application/json", "application/json;charset=utf-8"];
 
 /// The parameters with which servers choose an operation or its inputs.
@@ -98,7 +99,7 @@ pub(crate) struct Judgement<'a> {
     pub(crate) treatment: Treatment,
     /// The type and the name of the field that decided. `None`: the operation is unclear.
     pub(crate) field: Option<String>,
-    /// That field's rule.
+    /// The rule of the field that decided.
     pub(crate) rule: Option<&'a Tool>,
     /// Whether the sender expects a GraphQL response.
     pub(crate) is_graphql_client: bool,

@@ -14,7 +14,7 @@ const IDENTITY_ENCODINGS: [&str; 3] = ["7bit", "8bit", "binary"];
 
 #[derive(Debug)]
 pub(crate) struct Multipart<'a> {
-    /// Without the boundary, which clients choose anew for each attempt.
+    /// The content type without the boundary, which clients choose anew for each attempt.
     pub(crate) content_type: String,
     pub(crate) parts: Vec<Part<'a>>,
 }

@@ -49,7 +49,8 @@ pub enum Transport {
 /// How much of the body the proxy claims to have sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BodySent {
-    /// Up to the proxy's size limit. The request itself must prove that the body is complete.
+    /// The proxy sends the body, up to the proxy's size limit. The request itself must prove that
+    /// the body is complete.
     #[default]
     Body,
     /// The beginning.

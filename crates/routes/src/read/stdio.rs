@@ -19,7 +19,7 @@ pub enum StdioMessage<'a> {
     /// A response to the server that could determine what a tool does. It is allowed only if the
     /// policy gates no tool.
     Answer,
-    /// It is allowed under every policy.
+    /// A message that is allowed under every policy.
     Other,
 }
 

@@ -73,7 +73,7 @@ pub(crate) enum McpMessage<'a> {
 pub(crate) enum Response {
     Alone,
     InBatch,
-    /// In a message that also calls a tool, which no policy allows.
+    /// The response is in a message that also calls a tool, which no policy allows.
     InToolCall,
 }
 

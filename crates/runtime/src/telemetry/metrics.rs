@@ -13,11 +13,12 @@ use prometheus::{
     register_int_counter, register_int_counter_vec, register_int_gauge, register_int_gauge_vec,
 };
 
-/// From a response served from memory to the longest wait for a decision.
+/// The buckets range from a response served from memory to the longest wait for a decision.
 const CALL_SECONDS_BUCKETS: [f64; 15] =
     [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
-/// From a person who is at the keyboard to an approval that is pending for longer than the default.
+/// The buckets range from a person who is at the keyboard to an approval that is pending for longer
+/// than the default.
 const DECISION_SECONDS_BUCKETS: [f64; 12] = [
     5.0, 15.0, 60.0, 300.0, 900.0, 1_800.0, 3_600.0, 14_400.0, 28_800.0, 86_400.0, 259_200.0,
     604_800.0,
@@ -32,11 +33,11 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
 /// help texts in `Metrics::register` say what each counts.
 pub struct Metrics {
     pub ready: IntGauge,
-    /// By the digest of the policy in effect. Reset it before you set another digest.
+    /// Labelled with the digest of the policy in effect. Reset it before you set another digest.
     pub policy_info: IntGaugeVec,
-    /// By kind of credential.
+    /// Labelled with the kind of credential.
     pub expires: IntGaugeVec,
-    /// By component, such as `database`. The runbook lists them.
+    /// Labelled with the component, such as `database`. The runbook lists them.
     pub failing: IntGaugeVec,
     pub lost_histories: IntCounter,
     pub log_lines_dropped: IntCounter,
@@ -51,11 +52,11 @@ pub struct Metrics {
     pub gate_pending: IntCounter,
     pub gate_denied: IntCounter,
     pub gate_refused: IntCounter,
-    /// By outcome.
+    /// Labelled with the outcome.
     pub proxy_requests: IntCounterVec,
-    /// By the backend's name in the policy.
+    /// Labelled with the backend's name in the policy.
     pub backend_observed: IntGaugeVec,
-    /// By type.
+    /// Labelled with the event's type.
     pub events: IntCounterVec,
     pub seconds_to_approve: Histogram,
     pub seconds_to_deny: Histogram,

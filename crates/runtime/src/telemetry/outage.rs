@@ -21,12 +21,12 @@ const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 /// An external dependency that can fail.
 #[derive(Debug)]
 pub struct Outage {
-    /// Its `component` label in the metrics, such as `database`. Several outages can share one.
+    /// The `component` label in the metrics, such as `database`. Several outages can share one.
     component: &'static str,
-    /// Its name in the log, such as "the database".
+    /// The dependency's name in the log, such as "the database".
     name: Cow<'static, str>,
-    /// It counts as recovered after this long without a failure, because some attempts may succeed
-    /// during an outage.
+    /// The dependency counts as recovered after this long without a failure, because some attempts
+    /// may succeed during an outage.
     recovery_time: Duration,
     /// Whether it is failing. Successes are frequent, and must not contend for a lock.
     is_failing: AtomicBool,
@@ -47,7 +47,7 @@ impl Outage {
         Self::with_recovery_time(component, name, Duration::ZERO)
     }
 
-    /// For a dependency with many concurrent users.
+    /// Tracks the outages of a dependency with many concurrent users.
     pub const fn with_recovery_time(
         component: &'static str,
         name: Cow<'static, str>,

@@ -29,7 +29,8 @@ impl Call<'_> {
         patterns.iter().any(|pattern| self.surely_matches(pattern, Reading::Subcommands))
     }
 
-    /// In `yarn -s deploy test`, `test` only seems to be the subcommand.
+    /// Whether the call certainly installs packages. In `yarn -s deploy test`, `test` only seems to
+    /// be the subcommand.
     pub(crate) fn surely_installs(&self) -> bool {
         self.operands.first().is_some_and(|first| !first.may_be_value)
             && self.starts_like(&INSTALLERS)

@@ -21,7 +21,7 @@ pub(crate) type Glob = Cow<'static, str>;
 pub struct Rule {
     /// Stable, in kebab case. Users name it in `--skip` and in policies.
     pub id: Cow<'static, str>,
-    /// For the approver, such as "Discards uncommitted changes".
+    /// The explanation for the approver, such as "Discards uncommitted changes".
     pub message: Cow<'static, str>,
     pub(crate) commands: List<Pattern>,
     /// Commands that pass if all their targets are disposable.

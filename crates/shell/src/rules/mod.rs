@@ -43,7 +43,7 @@ pub(crate) fn is_named(program: &str) -> bool {
     PROGRAM_NAMES.binary_search(&program).is_ok()
 }
 
-/// Also true for a name such as `reset-db.sh`.
+/// Whether the rules know a program. Also true for a name such as `reset-db.sh`.
 pub(crate) fn is_known(program: &str) -> bool {
     is_named(program) || any_glob(PROGRAM_GLOBS, program)
 }

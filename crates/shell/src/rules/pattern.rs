@@ -22,7 +22,7 @@ const ENVIRONMENT_SETTINGS: [&str; 7] =
 pub(super) enum Reading {
     /// A word after an option can be a value or an operand, whichever makes the pattern match.
     Generous,
-    /// Such a word is a value, unless it has a destructive verb.
+    /// A word after an option is a value, unless it has a destructive verb.
     Subcommands,
     /// The pattern must match every word that is no option.
     Complete,
@@ -44,9 +44,9 @@ pub(crate) struct Call<'a> {
 }
 
 pub(super) struct CallOption<'a> {
-    /// With its dashes.
+    /// The option's name, with its dashes.
     pub(super) name: &'a str,
-    /// After `=`.
+    /// The value after `=`.
     pub(super) value: Option<&'a str>,
     pub(super) previous: &'a str,
     next: &'a str,
@@ -56,7 +56,7 @@ pub(super) struct Operand<'a> {
     pub(super) text: &'a str,
     pub(super) previous: &'a str,
     pub(super) lowercase: String,
-    /// It follows an option, and only the program knows whether that takes a value.
+    /// The operand follows an option, and only the program knows whether that takes a value.
     pub(super) may_be_value: bool,
 }
 

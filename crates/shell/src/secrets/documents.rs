@@ -11,7 +11,7 @@ use crate::{
 /// The value in a `NAME=value` line.
 struct Setting<'a> {
     name: &'a str,
-    /// Its place in the line, without its quotes.
+    /// The value's place in the line, without its quotes.
     value: Range<usize>,
     /// Whether a shell that reads the line would take all of the value for data.
     is_inert: bool,

@@ -19,7 +19,8 @@ use crate::ParseError::{self, Syntax, TooComplex};
 
 /// Substitutions, wrappers and scripts inside one another.
 pub(crate) const MAX_DEPTH: usize = 16;
-/// In one script, with redirections and line breaks. The parser's tree can be as deep as this.
+/// The maximum number of operators in one script, including redirections and line breaks. The
+/// parser's tree can be as deep as this.
 const MAX_OPERATORS: usize = 1000;
 /// Keywords and parentheses in one script that may each open a level of the parser's recursion.
 /// A level takes tens of kilobytes of stack in a debug build.
@@ -47,7 +48,7 @@ pub(crate) struct Command<'a> {
     pub(crate) span: Range<usize>,
     pub(crate) assignments: Vec<&'a Word>,
     pub(crate) words: Vec<&'a Word>,
-    /// Its own, and then those of the blocks around it.
+    /// The command's own redirections, and then those of the blocks around it.
     pub(crate) redirects: Vec<(Redirect, &'a Word)>,
     pub(crate) inherited_redirects: usize,
     /// The earlier stages of its pipeline.
@@ -56,7 +57,8 @@ pub(crate) struct Command<'a> {
     pub(crate) scope_end: usize,
     /// The same for the files that it writes, which outlast a pipeline.
     pub(crate) certain_end: usize,
-    /// In a loop or a function, so it may also run after the commands that follow it.
+    /// The command is in a loop or a function, so it may also run after the commands that follow
+    /// it.
     pub(crate) repeats: bool,
 }
 
@@ -116,7 +118,7 @@ impl Script {
         })
     }
 
-    /// In the order of the script.
+    /// The commands, in the order of the script.
     pub(crate) fn commands(&self, source: &Text) -> Result<Vec<Command<'_>>, ParseError> {
         let mut commands = Vec::new();
         let mut redirects = 0;

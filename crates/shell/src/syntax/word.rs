@@ -8,7 +8,7 @@ use crate::ParseError::{self, Syntax};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Word {
-    /// Without quotes. Expansions stay as they are written.
+    /// The word without its quotes. Expansions stay as they are written.
     pub(crate) text: Text,
     /// The scripts in `$(…)`, `` `…` ``, `<(…)` and `>(…)`.
     pub(crate) substitutions: Vec<Text>,

@@ -12,7 +12,7 @@ use crate::{
     syntax::{Word, expanded_names, is_name_byte},
 };
 
-/// With these, a program works in another directory.
+/// With one of these options, a program works in another directory.
 pub(super) const DIRECTORY_OPTIONS: [&str; 11] = [
     "-C",
     "-chdir",

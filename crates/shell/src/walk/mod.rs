@@ -73,16 +73,17 @@ struct Context {
     span: Option<Range<usize>>,
     /// The parts of that command's words, in lower case.
     mentions: Rc<BTreeSet<String>>,
-    /// It may run on another machine or outside the project, so nothing is disposable.
+    /// The command may run on another machine or outside the project, so nothing is disposable.
     elsewhere: bool,
-    /// It is an argument of an unknown program, and may be prose.
+    /// The text is an argument of an unknown program, and may be prose.
     guessed: bool,
-    /// It parses as bash, but may be in another language.
+    /// The text parses as bash, but may be in another language.
     may_be_other_code: bool,
     repeats: bool,
     /// An assignment before it, or a wrapper such as `env`, sets variables for it.
     has_own_variables: bool,
-    /// It is a `cd` or `pushd`, and the next command runs in the same shell only if it succeeds.
+    /// The command is a `cd` or `pushd`, and the next command runs in the same shell only if it
+    /// succeeds.
     is_certain_cd: bool,
     /// The ids of the rules that have an exception for this very command.
     excepted: Rc<[String]>,

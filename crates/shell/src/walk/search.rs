@@ -166,7 +166,8 @@ impl Walker<'_, '_> {
         Ok(())
     }
 
-    /// In `mise exec terraform -- terraform destroy`, the first name is not the command.
+    /// Walks the command after `--`. In `mise exec terraform -- terraform destroy`, the first name
+    /// is not the command.
     fn run_after_dashes(&mut self, words: &[&Word], wrapper: Wrapper, context: &Context) -> Walked {
         match words {
             [_, dashes, command, ..]

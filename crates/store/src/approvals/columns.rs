@@ -178,12 +178,12 @@ struct Column {
 /// event.
 #[derive(Clone, Copy, PartialEq)]
 enum InEvents {
-    /// From the approval as it is now.
+    /// The value comes from the approval as it is now.
     Current,
-    /// From the column of the same name in `events`. See `log/columns.rs`.
+    /// The value comes from the column of the same name in `events`. See `log/columns.rs`.
     Copied,
-    /// From this column of `events`, if the approval expired or was withdrawn, revoked or
-    /// cancelled.
+    /// The value comes from this column of `events`, if the approval expired or was withdrawn,
+    /// revoked or cancelled.
     IfClosed(&'static str),
     /// Nowhere: the value is null.
     Missing,

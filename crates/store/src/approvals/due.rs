@@ -31,8 +31,8 @@ const DUE: &str = "\
 SELECT /* due() */ o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
 WHERE o.namespace <> '*' AND o.wake_time <= $2 ORDER BY o.wake_time LIMIT $1";
 
-/// For a backlog: one index lookup for each namespace, in random order, so that busy namespaces do
-/// not delay the others.
+/// Finds due approvals during a backlog: one index lookup for each namespace, in random order, so
+/// that busy namespaces do not delay the others.
 const DUE_BY_NAMESPACE: &str = "\
 SELECT /* due_by_namespace() */ d.namespace, d.approval_id
 FROM (SELECT l.namespace FROM approval_authority.logs AS l ORDER BY random()) AS l

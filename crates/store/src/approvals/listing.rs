@@ -86,10 +86,12 @@ pub struct Page {
     pub deleted_until: Option<Timestamp>,
 }
 
-/// Up to this many workspaces, the approvals of each are read through its own index range.
+/// With at most this many workspaces, each workspace's approvals are read through its own index
+/// range.
 const INITIAL_SCANNED_WORKSPACES: usize = 200;
 
-/// That limit grows up to this one while a page finds mostly the approvals of other workspaces.
+/// The limit on scanned workspaces grows up to this number while a page finds mostly the approvals
+/// of other workspaces.
 const MAX_SCANNED_WORKSPACES: usize = 10_000;
 
 /// The maximum number of approvals that are read at once.
@@ -322,7 +324,7 @@ impl PageScan<'_> {
     }
 }
 
-/// Those of `ids` that are selected.
+/// The ids among `ids` that the filter selects.
 pub(super) async fn selected(
     on: &Lease,
     namespace: &Namespace,

@@ -165,9 +165,9 @@ pub(crate) struct ListedApproval {
 pub(crate) enum ListSource {
     /// All approvals of the namespace.
     All,
-    /// Those that are pending, or approved and unused.
+    /// The approvals that are pending, or approved and unused.
     Open,
-    /// Those of some workspaces.
+    /// The approvals of some workspaces.
     Of(Vec<WorkspaceId>),
     /// The open ones of some workspaces.
     OpenOf(Vec<WorkspaceId>),

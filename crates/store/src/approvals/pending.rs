@@ -323,7 +323,8 @@ struct OpenApproval<'a> {
     is_pending: bool,
     workspace: WorkspaceId,
     requested_by: &'a str,
-    /// Its workspace, and those that it was escalated to if they were asked for.
+    /// The approval's workspace, and the workspaces that it was escalated to if they were asked
+    /// for.
     addressed_to: Vec<WorkspaceId>,
 }
 

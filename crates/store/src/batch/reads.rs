@@ -36,11 +36,11 @@ pub struct Subjects<'a> {
     /// The approvals that commands such as `Decide` and `Withdraw` act on. An approval whose id is
     /// given in a call to the gate is not listed here.
     pub targets: Vec<ApprovalKey>,
-    /// Those of `targets` that are being denied.
+    /// The `targets` that are being denied.
     pub denied: Vec<ApprovalKey>,
-    /// Those of `targets` whose command depends on the stops that cover their workspace.
+    /// The `targets` whose command depends on the stops that cover their workspace.
     pub with_stops: Vec<ApprovalKey>,
-    /// Those of `targets` whose command depends on their workspace's ancestors.
+    /// The `targets` whose command depends on their workspace's ancestors.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Calls<'a>,

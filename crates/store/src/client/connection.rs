@@ -175,7 +175,7 @@ impl Lease {
         self.run_with_timeout(PIPELINE_TIMEOUT, work)
     }
 
-    /// Not an `async fn`: its future would hold `work` twice.
+    /// This is not an `async fn`: its future would hold `work` twice.
     fn run_with_timeout<T, E: Into<StoreError>>(
         &self,
         timeout: Duration,
@@ -296,7 +296,7 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// For the database that the configuration's `key` names.
+    /// A connector for the database that the configuration's `key` names.
     pub(crate) fn new(key: &str, url: &Url) -> Result<Self, Error> {
         let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
         let last_host = Arc::default();

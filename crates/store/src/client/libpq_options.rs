@@ -12,11 +12,11 @@ pub(super) enum ParseError {
 
 /// One `key=value`.
 struct Setting<'a> {
-    /// As it was written, for the driver.
+    /// The setting as it was written, for the driver.
     text: &'a str,
     /// Empty if there is no `=`.
     key: &'a str,
-    /// Without quotes and escapes. `None` if it is malformed.
+    /// The value, without quotes and escapes. `None` if it is malformed.
     value: Option<String>,
 }
 

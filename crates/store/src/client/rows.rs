@@ -126,7 +126,7 @@ pub(crate) fn parameters<'a>(arrays: &'a [Array<'_>]) -> Vec<&'a (dyn ToSql + Sy
     column(arrays, |array| &**array as _)
 }
 
-/// Such as `unnest($4::text[]), unnest($5::integer[])`, if `first` is 4.
+/// A list such as `unnest($4::text[]), unnest($5::integer[])`, if `first` is 4.
 ///
 /// This is for a select list. In `FROM`, PostgreSQL would first copy each array into a tuple store,
 /// which takes three times as long.
@@ -141,7 +141,7 @@ pub(crate) fn milliseconds(duration: SignedDuration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// For `$1 * interval '1 millisecond'`.
+/// The parameter for `$1 * interval '1 millisecond'`.
 pub(crate) fn interval_milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }

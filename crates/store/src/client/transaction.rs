@@ -42,7 +42,7 @@ SELECT /* confirm() */
         THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END,
     current_setting('transaction_read_only') AS read_only";
 
-/// For reads that have to see one snapshot.
+/// Begins a transaction for reads that have to see one snapshot.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
     SET LOCAL row_security = off; \
     SET LOCAL statement_timeout = '5s'; \

@@ -23,12 +23,12 @@ pub mod namespace;
 pub enum NotErased {
     /// There is no such approval or budget use.
     Missing,
-    /// It is open, or its denial still refuses the same request.
+    /// The approval is open, or its denial still refuses the same request.
     InForce,
-    /// Its denial was lifted, and the original cooldown has not ended. Until then, the person who
-    /// lifted it cannot self-approve the operation, so their name is still needed.
+    /// The approval's denial was lifted, and the original cooldown has not ended. Until then, the
+    /// person who lifted it cannot self-approve the operation, so their name is still needed.
     RecentlyLifted,
-    /// It was already erased.
+    /// The approval was already erased.
     Already,
 }
 
@@ -37,7 +37,8 @@ const COUNT_ERASURE: &str = "\
 UPDATE /* begin_erasure() */ approval_authority.logs SET erasures = erasures + 1
 WHERE namespace = $1";
 
-/// Also returns whether the approval still affects a decision, and whether it was erased.
+/// Locks an approval. Also returns whether the approval still affects a decision, and whether it
+/// was erased.
 const LOCK: &str = "\
 SELECT /* lock_to_erase() */
     a.state IN ('PENDING', 'APPROVED')

@@ -51,7 +51,7 @@ WHERE s.namespace = $1 AND s.stopped_by <> 'erased:erased' AND s.resume_time IS 
     };
 }
 
-/// Also erases the rows that an audit compares the events with.
+/// Erases events, and the rows that an audit compares them with.
 const ERASE_PLAIN_EVENTS: &str = concat!(
     "\
 WITH /* erase_plain_events() */ erased_events AS (

@@ -91,7 +91,7 @@ pub enum Growth {
 }
 
 struct LockedTree<'a> {
-    /// Its place in the caller's list.
+    /// The tree's position in the caller's list.
     index: usize,
     tree: &'a Tree,
     size: i64,

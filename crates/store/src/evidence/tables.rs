@@ -21,7 +21,7 @@ SELECT /* denials_to_check() */ d.approval_id, encode(d.denial_hash, 'hex') AS d
     d.workspace_id, d.action, d.deny_time, d.cooldown_end, d.kind
 FROM approval_authority.denials AS d WHERE d.namespace = $1";
 
-/// In the order of their running totals.
+/// Reads the budget uses in the order of their running totals.
 const USES: &str = "\
 SELECT /* uses_to_check() */ u.revision, u.id, u.workspace_id, u.principal, u.budget,
     u.amount::text, u.use_time, u.end_time, u.key, encode(u.request_hash, 'hex') AS request_hash,

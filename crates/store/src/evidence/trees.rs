@@ -23,7 +23,7 @@ const MAX_TREES_PER_READ: usize = 128;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
     pub namespace: Namespace,
-    /// Its history.
+    /// The history that the tree belongs to.
     pub epoch: Uuid,
     /// The size of the tree: its last revision.
     pub size: i64,
@@ -52,7 +52,7 @@ pub struct TreeRoot {
 pub enum Consistency {
     Extends,
     Diverged,
-    /// It does if it had this root at that size. Only its tiles can tell.
+    /// The tree extends the checkpoint if it had this root at that size. Only its tiles can tell.
     ExtendsIf(TreeRoot),
 }
 

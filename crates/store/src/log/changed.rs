@@ -14,7 +14,8 @@ use crate::{Store, StoreError, client::rows::Columns};
 /// How much each log adds to the time between two sweeps.
 const SWEEP_INTERVAL_PER_LOG: Duration = Duration::from_millis(5);
 
-/// With a job's own interval, a change without a wake-up is noticed within 30 seconds.
+/// The longest time between two reads of all logs. With a job's own interval, a change without a
+/// wake-up is noticed within 30 seconds.
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(25);
 
 /// How long the number of logs is cached.

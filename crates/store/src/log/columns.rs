@@ -100,7 +100,7 @@ pub(crate) enum Group {
     Position,
     /// Null unless the configuration has an `[evidence]` section.
     Proof,
-    /// In events of every type.
+    /// The column is in events of every type.
     Common,
     /// Only in the event of an approval.
     Approval,

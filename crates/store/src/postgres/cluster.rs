@@ -72,9 +72,9 @@ rm -rf "$dir"
 /// What happens to a server's directory when the server stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// It is kept for the next start.
+    /// The data directory is kept for the next start.
     Data,
-    /// It is removed.
+    /// The data directory is removed.
     Nothing,
 }
 

@@ -17,9 +17,9 @@ pub use private_database::{IfMissing, PrivateDatabase};
 
 /// The database in `database.data_dir`.
 pub const PRIVATE_DATABASE: &str = "approvals";
-/// Its owner, who is the superuser.
+/// The private database's owner, who is the superuser.
 pub const PRIVATE_OWNER: &str = "authority";
-/// Its restricted login.
+/// The private database's restricted login.
 pub const PRIVATE_SERVICE_LOGIN: &str = "service";
 
 /// The URL of a database of the private PostgreSQL in a directory.

@@ -38,8 +38,9 @@ SET stop_time = approval_authority.clock()
 WHERE s.stop_time > approval_authority.clock() + approval_authority.max_future_offset()
 RETURNING s.namespace, s.id";
 
-/// Also finds approvals in a namespace without a log. The version stays, because it may be the
-/// largest. `check_verdicts` accepts this change only from the owner.
+/// Cancels the remaining open approvals. Also finds approvals in a namespace without a log. The
+/// version stays, because it may be the largest. `check_verdicts` accepts this change only from the
+/// owner.
 const CANCEL_REMAINING: &str = "\
 UPDATE /* cancel_remaining() */ approval_authority.approvals AS a
 SET state = 'CANCELLED', cancellation = '{\"cause\": \"RESTORE\"}', escalate_time = NULL,

@@ -73,7 +73,7 @@ pub enum MigrationState {
 /// The result of one transaction.
 enum Step {
     Applied(String),
-    /// It has changed nothing, because another session holds a lock that it needs.
+    /// The transaction has changed nothing, because another session holds a lock that it needs.
     Blocked(StoreError),
     /// No migration is missing.
     Finished,

@@ -17,7 +17,8 @@ pub mod new_history;
 pub mod role;
 pub(crate) mod row_security;
 
-/// Without a suffix such as `-rc1`: a release candidate can use the schema of its release.
+/// This release's version, without a suffix such as `-rc1`: a release candidate can use the schema
+/// of its release.
 const OWN_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION_MAJOR"),
     ".",

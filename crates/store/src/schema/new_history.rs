@@ -96,7 +96,7 @@ FROM approval_authority.new_history AS h";
 pub struct NewHistory {
     /// The store that writes meanwhile. Other stores refuse to write.
     pub store: Store,
-    /// Its session holds the server lock exclusively.
+    /// A connection whose session holds the server lock exclusively.
     pub(super) client: Client,
 }
 

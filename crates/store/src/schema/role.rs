@@ -39,11 +39,11 @@ WHERE p.pronamespace = 'pg_catalog'::regnamespace AND p.proname = 'pg_logical_em
 /// The privileges of a login on the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogPrivileges {
-    /// It can append, as the service must.
+    /// The login can append, as the service must.
     Append,
-    /// It can also change or delete events. Holds the login's name.
+    /// The login can also change or delete events. Holds the login's name.
     Rewrite(String),
-    /// It cannot even append. Holds the login's name.
+    /// The login cannot even append. Holds the login's name.
     Insufficient(String),
 }
 

@@ -103,7 +103,7 @@ impl Store {
         Ok(changes)
     }
 
-    /// Also returns a row with the columns that describe the database.
+    /// Reads the changes of stops. Also returns a row with the columns that describe the database.
     pub(super) async fn read_stop_changes(
         &self,
         since: Option<StopsVersion>,

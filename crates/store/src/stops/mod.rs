@@ -132,7 +132,8 @@ SELECT /* has_budget_use() */ u.revision, u.principal, u.on_behalf_of,
 FROM approval_authority.budget_uses AS u
 WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
 
-/// Not cached: a plan that was made for an empty table does not use the primary key.
+/// This statement is not cached: a plan that was made for an empty table does not use the primary
+/// key.
 const RESUME: &str = "\
 UPDATE /* resume_stop() */ approval_authority.stops SET resume_time = $3
 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";

@@ -18,9 +18,10 @@ use crate::{
 /// that a whole table is locked.
 const MAX_LOCKED_LOGS: usize = 5;
 
-/// As with any stop, its time is not before that of the newest approval or budget use. Ids sort by
-/// time, but revisions don't once the clock has gone back. A time more than a day ahead counts as
-/// forged: a stop at that time would end all idempotency keys until then.
+/// Inserts a restore's stop. As with any stop, its time is not before that of the newest approval
+/// or budget use. Ids sort by time, but revisions don't once the clock has gone back. A time more
+/// than a day ahead counts as forged: a stop at that time would end all idempotency keys until
+/// then.
 const INSERT: &str = concat!(
     "\
 INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s

@@ -70,7 +70,8 @@ pub struct TreeTransaction<'a> {
     /// The nodes that are not written yet, each with the revision of its event.
     unwritten_nodes: BTreeMap<WorkspaceId, (Node, i64)>,
     unwritten_events: Vec<(Namespace, NewEntry)>,
-    /// For the metrics, which count only after the commit.
+    /// The kinds of the new events. They are kept for the metrics, which count only after the
+    /// commit.
     event_kinds: Vec<EventKind>,
 }
 

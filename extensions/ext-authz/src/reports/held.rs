@@ -38,7 +38,7 @@ pub(super) struct Offers<'a> {
     routes: Routes,
     /// The methods and paths of denied requests.
     denied: Vec<(String, String)>,
-    /// Those of held requests that may not be harmless.
+    /// The methods and paths of held requests that may not be harmless.
     dangerous: Vec<(String, String)>,
     attempts: usize,
 }

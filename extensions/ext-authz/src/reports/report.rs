@@ -26,7 +26,7 @@ use super::{
 pub(super) struct Report {
     /// All counted requests.
     pub(super) requests: u64,
-    /// Those in overflow groups.
+    /// The number of requests in overflow groups.
     pub(super) ungrouped_requests: u64,
     /// Writes come before reads. Their TOML must be pasted in this order.
     pub(super) refusals: Vec<(Group, Count, Advice)>,

@@ -82,7 +82,7 @@ pub(super) struct ApprovalSummary {
     namespace: String,
     action: String,
     title: String,
-    /// Its page. Empty if there is none, or if there is no need to open it.
+    /// The URL of the approval's page. Empty if there is none, or if there is no need to open it.
     url: String,
     /// See [`approval_display::previous_denial`].
     previous_denial: String,
@@ -181,7 +181,8 @@ impl Rejection {
         self.failure.as_deref() == Some(error)
     }
 
-    /// For a request that does not pass because another one has, with this approval if it is known.
+    /// The rejection of a request that does not pass because another one has, with this approval if
+    /// it is known.
     pub(super) fn repeated(reason: impl ToString, approval: Option<&Approval>) -> Self {
         let summary = approval.map(|approval| {
             let id = approval.id().to_string();
@@ -197,8 +198,8 @@ impl Rejection {
         }
     }
 
-    /// For a request with an `Idempotency-Key`, which may be a retry. A pending or denied one has
-    /// reached the gate, which has found the key unused.
+    /// Adapts the rejection to a request with an `Idempotency-Key`, which may be a retry. A pending
+    /// or denied one has reached the gate, which has found the key unused.
     fn of_possible_retry(mut self) -> Self {
         let is_first = matches!(self.kind, RejectionKind::Pending | RejectionKind::Denied);
         if self.earlier == Earlier::Nothing && !is_first {
@@ -241,12 +242,13 @@ impl Rejection {
         }
     }
 
-    /// For an ungated request while everything is stopped. Its sender need not know more.
+    /// The rejection of an ungated request while everything is stopped. Its sender need not know
+    /// more.
     pub(super) fn stopped() -> Self {
         Self::plain(RejectionKind::Refused, "stopped")
     }
 
-    /// For a request whose user is not known.
+    /// The rejection of a request whose user is not known.
     pub(super) fn unknown_user(why: String) -> Self {
         Self { rule: RefusalRule::UnknownUser, ..Self::plain(RejectionKind::Refused, why) }
     }

@@ -22,7 +22,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// For a protocol in which a request either passes or is rejected.
+    /// Converts the outcome for a protocol in which a request either passes or is rejected.
     pub(crate) fn into_result(self) -> Result<Pass, Rejection> {
         match self {
             Self::Pass(pass) => Ok(pass),

@@ -45,7 +45,7 @@ pub(super) struct FollowUps {
 }
 
 impl FollowUps {
-    /// Also returns the queue for [`EndpointWorker::send_follow_ups`].
+    /// Returns the sending side, and the queue for [`EndpointWorker::send_follow_ups`].
     pub(super) fn new() -> (Self, mpsc::Receiver<FollowUp>) {
         let (queue, receiver) = mpsc::channel(MAX_FOLLOW_UPS);
         let overtaken = CancellationToken::new();

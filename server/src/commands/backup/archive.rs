@@ -44,7 +44,7 @@ impl SavedFile {
         Self { path: name.into(), mode: 0o644, content: content.into_bytes() }
     }
 
-    /// Its path in the archive.
+    /// The file's path in the archive.
     pub(super) fn entry_name(&self) -> PathBuf {
         match self.path.strip_prefix("/") {
             Ok(relative) => Path::new(OUTSIDE_DIR).join(relative),

@@ -25,7 +25,8 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Those of the private PostgreSQL. For an external one, those in `PG_BIN` or on the PATH.
+    /// Finds the programs of the private PostgreSQL. For an external database, it looks in `PG_BIN`
+    /// or on the PATH.
     pub(super) fn find(database: &DatabaseConfig) -> Result<Self> {
         let (pg_bin, path) = postgres_search_paths();
         let bin = match &database.data_dir {

@@ -123,7 +123,8 @@ fn free_address(usual_port: u16, public_url: &PublicUrl) -> Result<SocketAddr> {
     free.with_context(|| format!("cannot listen on port {usual_port} or the ports after it"))
 }
 
-/// Also refuses the files that only some installations have, or that the server writes later.
+/// Refuses to overwrite files. Also refuses the files that only some installations have, or that
+/// the server writes later.
 fn refuse_existing(files: &[NewFile]) -> Result<()> {
     let names = files.iter().map(|file| file.name.as_str());
     let names = names.chain([DATA_DIR, CHECKPOINT_FILE, DATABASE_URL_FILE, OWNER_URL_FILE]);

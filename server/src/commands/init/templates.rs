@@ -25,14 +25,14 @@ pub(in crate::commands) const TOKEN_EXTENSION: &str = "token";
 pub(super) const DATABASE_URL_FILE: &str = "database_url";
 pub(super) const OWNER_URL_FILE: &str = "owner_url";
 const EVIDENCE_KEY_FILE: &str = "evidence.key";
-/// For `approvalctl verify`.
+/// The public key for `approvalctl verify`.
 pub(in crate::commands) const PUBLIC_KEY_FILE: &str = "evidence.pub";
 const REDACTION_KEY_FILE: &str = "redaction-key";
 
 /// A file to write. It may hold a secret, so it has no `Debug`.
 pub(in crate::commands) struct NewFile {
     pub(in crate::commands) name: String,
-    /// Without a final newline.
+    /// The file's content, without a final newline.
     pub(in crate::commands) content: String,
 }
 

@@ -68,7 +68,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
     ends(&mut process).await;
 }
 
-/// They don't delay the drain, so it completes.
+/// Such connections don't delay the drain, so it completes.
 #[tokio::test]
 async fn drain_does_not_wait_for_connections_without_a_preface() {
     use approval_service::server::Drained;

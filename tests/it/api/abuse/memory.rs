@@ -60,7 +60,7 @@ struct UnreadCall<'a> {
     subject: Option<&'a str>,
     body: &'a [u8],
     connections: usize,
-    /// On each connection.
+    /// The number of calls on each connection.
     calls: usize,
 }
 

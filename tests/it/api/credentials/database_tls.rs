@@ -41,7 +41,7 @@ pub struct TlsDatabase {
 }
 
 impl TlsDatabase {
-    /// It has no TLS as yet.
+    /// Starts a database that has no TLS yet.
     pub async fn new() -> Self {
         // The default port on a unique address. All of 127.0.0.0/8 is loopback.
         let [second, third, fourth, ..] = Uuid::new_v4().into_bytes();

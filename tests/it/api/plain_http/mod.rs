@@ -21,7 +21,7 @@ const REQUIRE: &str = "/approvals.v1.ApprovalService/RequireApproval";
 const OPERATION: &str = r#"{"workspaceId":"w1","action":"delete_workspace","reason":"unused"}"#;
 const JSON: &str = "content-type: application/json";
 
-/// Of the requester `backend`.
+/// The token of the requester `backend`.
 const TOKEN: &str = "backend-token-for-tests";
 
 async fn run(command: &mut Command) -> Output {

@@ -39,7 +39,8 @@ async fn start_waiting(launcher: &[&str], server: SocketAddr, arguments: &[&str]
     child
 }
 
-/// Also waits for a job whose launcher was killed, because the job still holds stdout.
+/// Waits for a child. Also waits for a job whose launcher was killed, because the job still holds
+/// stdout.
 async fn finish(child: Child) -> CommandOutput {
     let ended = timeout(Duration::from_secs(50), child.wait_with_output()).await;
     let output = ended.expect("the job ends").unwrap();

@@ -37,7 +37,7 @@ pub struct Settings {
     pub ca: PathBuf,
     #[serde(flatten)]
     pub credential: Credential,
-    /// In seconds, as is `wait`.
+    /// The deadline in seconds, as is `wait`.
     pub deadline: u64,
     pub wait: u64,
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Its proofs have the names of all workspaces that were asked.
+/// A receipt's proofs have the names of all workspaces that were asked.
 #[tokio::test]
 #[ignore = "slow"]
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {

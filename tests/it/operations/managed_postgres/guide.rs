@@ -23,7 +23,7 @@ fn blocks(heading: &str) -> Vec<String> {
     blocks.map(|block| block.split_once('\n').unwrap().1.to_owned()).collect()
 }
 
-/// With the roles and the empty database of the production guide.
+/// A cluster with the roles and the empty database of the production guide.
 async fn new_cluster() -> Cluster {
     let settings = ["wal_level=logical", "wal_retrieve_retry_interval=100ms"];
     let cluster =

@@ -36,10 +36,10 @@ const CALLERS: usize = 4;
 /// The number of server kills. The receiver is killed in between.
 const KILLS: usize = 4;
 
-/// Between two kills.
+/// The time between two kills.
 const KILL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Without a loss, it takes less than a minute, unless the machine is busy.
+/// Without a loss, the test takes less than a minute, unless the machine is busy.
 const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 const COUNT_EVENTS: &str = "SELECT count(*) FROM approval_authority.events";

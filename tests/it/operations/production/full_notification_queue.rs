@@ -19,7 +19,7 @@ use crate::{
 
 struct FullQueue {
     database: Database,
-    /// It listens, and stays in a transaction.
+    /// A session that listens, and stays in a transaction.
     _culprit: Client,
     _cluster: Cluster,
 }

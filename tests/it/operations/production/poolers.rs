@@ -72,7 +72,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     assert!(!log.iter().any(|line| line.contains(LOST_SETTINGS_MESSAGE)), "{log:?}");
 }
 
-/// Its lock would not keep it from running beside a server.
+/// Behind a pooler, the command's lock would not keep it from running beside a server.
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn a_new_history_does_not_begin_behind_a_pooler() {

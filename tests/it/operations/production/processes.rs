@@ -28,7 +28,7 @@ use crate::{
     server::{ServerBuilder, program, start, write_deployment},
 };
 
-/// As the files in deploy/ do.
+/// The files in deploy/ rely on this.
 #[tokio::test]
 async fn environment_variables_can_name_files_with_the_database_urls() {
     let database = Database::new().await;
@@ -328,7 +328,7 @@ async fn a_new_token_is_not_written_into_the_file_of_hashes() {
     }
 }
 
-/// As when `person add` replaces `tokens.toml` after the shell has opened it.
+/// This happens when `person add` replaces `tokens.toml` after the shell has opened it.
 #[tokio::test]
 async fn a_new_token_fails_if_its_entry_goes_to_a_replaced_file() {
     let dir = tempfile::tempdir().unwrap();

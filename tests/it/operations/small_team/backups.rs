@@ -26,8 +26,8 @@ pub(super) fn assert_refused(output: &CommandOutput, why: &str) {
 }
 
 impl Installation {
-    /// With a session of the inbox, a pending request, whose id is returned, and a backup. The
-    /// server is stopped.
+    /// An installation with a session of the inbox, a pending request, whose id is returned, and a
+    /// backup. The server is stopped.
     async fn backed_up() -> (Self, String) {
         let site = Self::new(&[]).await;
         let (server, address) = site.serve().await;

@@ -54,7 +54,7 @@ impl Installation {
         Self { dir, _home: home }
     }
 
-    /// After `init` for alice and bob, with more arguments.
+    /// An installation after `init` for alice and bob, with more arguments.
     async fn new(arguments: &[&str]) -> Self {
         let installation = Self::empty();
         let output = installation.init(arguments).await;

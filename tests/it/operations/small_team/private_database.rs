@@ -83,7 +83,7 @@ async fn serve_ends_a_postgres_that_does_not_shut_down() {
     assert_eq!(id(&again), id(&held));
 }
 
-/// As when somebody pastes `serve &` and `invite` together.
+/// This happens when somebody pastes `serve &` and `invite` together.
 #[tokio::test]
 #[ignore = "slow"]
 async fn owners_commands_work_before_beside_and_after_serve() {

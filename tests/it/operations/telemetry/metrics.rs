@@ -73,7 +73,8 @@ async fn outcomes_events_and_decisions_are_counted() {
     assert_eq!(page["approval_authority_database_connection_failures_total"], 0.0);
 }
 
-/// At least the time that the call had to wait, and at most the time that the caller measured.
+/// The duration is at least the time that the call had to wait, and at most the time that the
+/// caller measured.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_duration_of_a_call_ends_with_its_response() {
     let Fixture { server: mut process, backend, .. } = Fixture::spawn().await;

@@ -68,7 +68,7 @@ async fn gated_request_with_an_incomplete_body_is_refused() {
     assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
 
-/// As .NET and Node.js send it.
+/// .NET and Node.js send JSON this way.
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {

@@ -133,8 +133,8 @@ impl FrontedApi {
         api
     }
 
-    /// With parts of Envoy's configuration replaced, and a backend whose first responses are
-    /// failures.
+    /// Starts the API with parts of Envoy's configuration replaced, and a backend whose first
+    /// responses are failures.
     pub async fn with(edits: &[(&str, &str)], failures: usize) -> Self {
         let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy()).await;
         let backend = Backend::that_fails(failures).await;

@@ -27,7 +27,8 @@ action = "refund"
 workspace_id = "w1"
 "#;
 
-/// It reads first, because the SDK then reports that call's duration in a header of the next.
+/// This script reads first, because the SDK then reports that call's duration in a header of the
+/// next.
 const REFUND: &str = "
 const [, sdk, port] = process.argv;
 const stripe = require(sdk)('sk_test_1', { host: '127.0.0.1', port, protocol: 'http' });

@@ -181,7 +181,7 @@ async fn gated_api() -> ReverseProxyApi {
     ReverseProxyApi::with(&(policy_text() + ROUTES), "").await
 }
 
-/// With a backend, a proxy and a client that use no TLS.
+/// Starts a backend, a proxy and a client that use no TLS.
 async fn cleartext() -> (ReverseProxyApi, Echo, ReverseProxy, Client) {
     let api = gated_api().await;
     let backend = Echo::start(None);

@@ -135,7 +135,7 @@ impl ReverseProxyApi {
         Self { server, backend, alice, database }
     }
 
-    /// For the backend `api`, and the user `agent`.
+    /// Starts a proxy for the backend `api`, and the user `agent`.
     async fn proxy(&self) -> ReverseProxy {
         self.proxy_to(self.backend.address, &["--user", "agent"]).await
     }

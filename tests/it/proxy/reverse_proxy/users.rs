@@ -3,7 +3,7 @@
 use super::{DELETE, ROUTES, ReverseProxyApi};
 use crate::{program::approvalctl, proxy::envoy::HELD, server::policy_text};
 
-/// Its name sounds secret, and the authority has no redaction key.
+/// This header's name sounds secret, and the authority has no redaction key.
 const HEADER: &str = "x-auth-request-user";
 
 #[tokio::test]

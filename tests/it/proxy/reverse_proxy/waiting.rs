@@ -57,7 +57,7 @@ tool = "*"
 allow = true
 "#;
 
-/// With two places for waiters.
+/// A configuration with two places for waiters.
 const CONFIG: &str = r#"
 [proxy]
 on_behalf_of = "nobody"

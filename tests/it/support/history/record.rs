@@ -9,7 +9,7 @@ use uuid::Uuid;
 /// The record of a run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// In no order.
+    /// The calls, in no order.
     pub calls: Vec<Call>,
     /// The log, by revision.
     pub events: Vec<Event>,
@@ -18,7 +18,7 @@ pub struct History {
     /// The events `BUDGET_USED`, by revision.
     pub uses: Vec<Use>,
     pub stops: Vec<Stop>,
-    /// By revision.
+    /// The changes of the tree, by revision.
     pub tree_changes: Vec<TreeChange>,
     pub terms: Terms,
     /// When all servers required two approvers for every action, and allowed no self-approval. The
@@ -131,7 +131,7 @@ pub struct Seen {
 pub struct Operation {
     pub workspace: String,
     pub action: String,
-    /// In canonical form.
+    /// The context in canonical form.
     pub context: String,
     pub requested_by: String,
     /// Empty if the requester acts for itself.

@@ -47,7 +47,7 @@ impl Envoy {
         }
     }
 
-    /// With parts of the configuration replaced.
+    /// Starts Envoy with parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
         let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/envoy.yaml");
         let mut config = std::fs::read_to_string(example).unwrap();
@@ -65,7 +65,7 @@ impl Envoy {
         Self::with_config(&config).await
     }
 
-    /// With a configuration of the test's own. Requests go to its first listener.
+    /// Starts Envoy with a configuration of the test's own. Requests go to its first listener.
     pub async fn with_config(config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config.to_owned();

@@ -54,7 +54,7 @@ fn render_page(response: http::Response<Body>) -> http::Response<Body> {
     page.body(Body::new(body)).unwrap()
 }
 
-/// It answers RequireApproval and WatchApprovals, and remembers the former.
+/// A fake server. It answers RequireApproval and WatchApprovals, and remembers the former.
 #[derive(Clone)]
 pub struct Fake {
     pub address: SocketAddr,
@@ -65,7 +65,7 @@ struct Shared {
     gate: Mutex<Box<Gate>>,
     streams: Mutex<Box<Streams>>,
     asked: Mutex<Vec<RequireApprovalRequest>>,
-    /// By the client's address.
+    /// The open connections, by the client's address.
     connections: Mutex<HashMap<SocketAddr, std::net::TcpStream>>,
 }
 

@@ -10,7 +10,8 @@ use crate::{
     tool::{listening, tool},
 };
 
-/// It is killed when it is dropped. Its user is `agent`, with the password `agent-password`.
+/// A Gitea server. It is killed when it is dropped. Its user is `agent`, with the password
+/// `agent-password`.
 pub struct Gitea {
     pub address: SocketAddr,
     /// An access token of the user, with all scopes.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::issuer::{Key, encoded, published};
 
 pub const CLIENT: &str = "approvals";
-/// It has characters that must be encoded in the header.
+/// A client secret with characters that must be encoded in the header.
 pub const SECRET: &str = "a:secret&more";
 
 /// A login that is not finished: the claims of its ID token, and the challenge.
@@ -111,7 +111,7 @@ async fn discovery(State(provider): State<Arc<Provider>>) -> String {
     .to_string()
 }
 
-/// For holders of the access token alone.
+/// Returns the user's claims, but only to holders of the access token.
 async fn userinfo(State(provider): State<Arc<Provider>>, headers: HeaderMap) -> Response {
     match headers.get(header::AUTHORIZATION) {
         Some(token) if token == "Bearer access" => {
@@ -125,7 +125,7 @@ async fn keys(State(provider): State<Arc<Provider>>) -> String {
     published(&[provider.key.jwk("1")])
 }
 
-/// Without a name it shows a login form. With one it redirects back.
+/// Shows a login form if the query has no name, and otherwise redirects back.
 async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQuery) -> Response {
     let query = query.unwrap_or_default();
     let asked = fields(&query);

@@ -22,13 +22,13 @@ use crate::{
 pub struct ReverseProxy {
     pub address: SocketAddr,
     pub child: Child,
-    /// It has the file `token`.
+    /// A directory with the file `token`.
     pub dir: TempDir,
     pub log: mpsc::UnboundedReceiver<String>,
 }
 
 impl ReverseProxy {
-    /// For the backend `api`, and the user `agent`.
+    /// Starts a proxy for the backend `api`, and the user `agent`.
     pub async fn start(authority: SocketAddr, backend: SocketAddr) -> Self {
         Self::with(authority, &["--to", &format!("http://{backend}"), "--user", "agent"]).await
     }

@@ -54,17 +54,17 @@ impl Person {
         command
     }
 
-    /// Without a terminal.
+    /// Runs `approvalctl` without a terminal.
     pub async fn runs(&self, arguments: &[&str]) -> CommandOutput {
         run(self.command(arguments)).await
     }
 
-    /// On a terminal of its own.
+    /// Starts `approvalctl` on a terminal of its own.
     pub fn types(&self, arguments: &[&str]) -> Terminal {
         Terminal::start(self.command(arguments))
     }
 
-    /// On a terminal with so many rows of 80 columns.
+    /// Starts `approvalctl` on a terminal with `rows` rows of 80 columns.
     pub fn types_within(&self, rows: u16, arguments: &[&str]) -> Terminal {
         let size = Winsize { ws_row: rows, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
         Terminal::of_size(Some(&size), self.command(arguments))

@@ -19,7 +19,7 @@ pub(super) enum NewTreatment {
     /// An unused budget has room for it. These terms apply once that is used up.
     BudgetThen(String),
     Held(String),
-    /// With the reason.
+    /// The new policy refuses the operation, for this reason.
     Refused(String),
 }
 

@@ -94,7 +94,7 @@ impl Reflection {
         Ok(files.into_values().collect())
     }
 
-    /// Also finds the version that the server speaks.
+    /// Lists the server's services, and finds the version of reflection that the server speaks.
     async fn services(&mut self) -> Result<Vec<String>> {
         for method in METHODS {
             self.method = method;

@@ -65,7 +65,7 @@ pub(super) enum Outcome {
     Refuse,
     /// Refused as malformed or incomplete, before any case or refusal is evaluated.
     Invalid,
-    /// Not held or refused, but only because the backend is in observe mode.
+    /// The request is not held or refused, but only because the backend is in observe mode.
     Pass,
 }
 

@@ -110,11 +110,12 @@ pub enum Step<'a> {
 /// The result of one step.
 #[derive(Debug)]
 pub enum Answer {
-    /// For [`Step::Require`].
+    /// The answer to [`Step::Require`].
     Gate(Result<GateOutcome, Error>),
-    /// For a [`Step::Require`] whose workspace [has moved](gate::has_moved). It has no effect.
+    /// The answer to a [`Step::Require`] whose workspace [has moved](gate::has_moved). It has no
+    /// effect.
     WorkspaceMoved,
-    /// For the other steps: the approval afterwards.
+    /// The answer to the other steps: the approval afterwards.
     Command(Result<ApprovalView, Error>),
 }
 

@@ -28,8 +28,8 @@ mod cross_checks;
 mod outdated;
 mod stops;
 
-/// For how long after an operation was allowed a call with the same idempotency key gets the same
-/// answer. A key that is reused by mistake must not become a standing permission.
+/// How long a call with the same idempotency key gets the same answer, after its operation was
+/// allowed. A key that is reused by mistake must not become a standing permission.
 pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
 /// If a request is made within this time after a denial without a cooldown, the answers for that

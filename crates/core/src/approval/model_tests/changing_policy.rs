@@ -17,7 +17,7 @@ const APPROVERS: [&str; 2] = ["olivia", "kim"];
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Policy {
     Lenient,
-    /// It also has a budget with room.
+    /// This policy also has a budget with room.
     TwoApprovers,
     Finance,
     NoSelfApproval,

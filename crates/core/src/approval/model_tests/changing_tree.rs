@@ -46,7 +46,7 @@ enum TreeStep {
     Put(&'static str, &'static str),
     Delete(&'static str),
     TagRoot,
-    /// For one requester, or for everybody.
+    /// Stops the team for one requester, or for everybody.
     StopTeam(Option<&'static str>),
     Resume,
     ResumeCarried,

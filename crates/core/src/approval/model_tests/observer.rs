@@ -33,7 +33,7 @@ struct ObservedRequest {
     /// Whether its operation has since run, with no other run after that while it was open.
     is_superseded: bool,
     is_marked_stale: bool,
-    /// Its approvers, each with the number of runs that they had seen.
+    /// The request's approvers, each with the number of runs that they had seen.
     verdicts: Vec<(String, usize)>,
 }
 

@@ -42,7 +42,7 @@ pub(super) struct World {
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
     pub(super) series: BTreeMap<SeriesKey, Series>,
     pub(super) removed_passkeys: BTreeSet<Uuid>,
-    /// By the approval that was denied.
+    /// The lifted denials, by the approval that was denied.
     pub(super) lifted_denials: BTreeMap<ApprovalKey, LiftedDenial>,
 }
 

@@ -34,7 +34,7 @@ pub struct Node {
     /// `None` for a root.
     pub parent_id: Option<WorkspaceId>,
     pub display_name: String,
-    /// Without those of its ancestors.
+    /// The workspace's own tags, without those of its ancestors.
     pub tags: Tags,
     pub is_deleted: bool,
     /// As in [`RequireInputs::replay_cutoff`](super::gate::RequireInputs::replay_cutoff).
@@ -60,7 +60,7 @@ pub enum ChangeKind {
     /// Registers, moves, renames or revives the workspace. The name is shortened and cleaned.
     /// Without `tags`, the workspace keeps its tags.
     Put { parent_id: Option<WorkspaceId>, display_name: String, tags: Option<Tags> },
-    /// With `force`, also deletes its descendants (AIP-135).
+    /// Deletes the workspace. With `force`, also deletes its descendants (AIP-135).
     Delete { force: bool },
 }
 

@@ -81,7 +81,7 @@ fn decode(part: &str, what: &str) -> Result<JsonObject, TokenError> {
 pub struct Issuer {
     /// Prefixes this issuer's principals and groups.
     pub name: String,
-    /// Its `iss`.
+    /// The `iss` claim of this issuer's tokens.
     pub issuer: String,
     /// The accepted audiences: `aud` is or contains one of them.
     pub audiences: Vec<String>,

@@ -314,7 +314,7 @@ impl Stops {
     }
 }
 
-/// After each stop, the namespace queues behind the others again.
+/// Sweeps a namespace's stops. After each stop, the namespace queues behind the others again.
 async fn sweep_namespace(
     store: Store,
     executor: Executor,

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 use super::tests::{read, summary, view};
 
-/// Its tokens are separated by single spaces.
+/// A document whose tokens are separated by single spaces.
 const DOCUMENT: &str = r#"query Q { list } mutation M ( $ a : [ A ! ] ! = [ 1 ] @ c , $ b : B ) @ d
 { ... on M { ... F } } fragment F on M { x : drop ( a : $ a b : { c : [ $ b "é\n" E 1.5 null ] } )
 @ skip ( if : true ) { y ( z : $ b ) } }"#;

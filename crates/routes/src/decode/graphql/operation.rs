@@ -27,7 +27,7 @@ pub struct Operation {
 }
 
 pub struct Field {
-    /// Its name in the schema, never its alias.
+    /// The field's name in the schema, never its alias.
     pub name: String,
     /// Where its argument list starts in the document.
     pub(super) arguments: Option<usize>,

@@ -26,17 +26,17 @@ pub(super) struct Definition {
     /// `None` for a fragment.
     pub(super) operation_type: Option<OperationType>,
     pub(super) name: Option<String>,
-    /// Its bytes in the document.
+    /// The definition's bytes in the document.
     pub(super) span: Range<usize>,
     /// The declared variables, with their defaults.
     pub(super) variables: BTreeMap<String, Option<Value>>,
-    /// Its outermost selections, including those in inline fragments.
+    /// The definition's outermost selections, including those in inline fragments.
     pub(super) selections: Vec<Selection>,
     /// The fragments that it spreads at any depth.
     pub(super) spreads: Vec<String>,
     /// The arguments of its fields and directives at any depth.
     pub(super) argument_lists: Vec<ArgumentList>,
-    /// Its directives that only the server knows.
+    /// The definition's directives that only the server knows.
     pub(super) custom_directives: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct ArgumentList {
 }
 
 pub(super) struct Value {
-    /// Its bytes in the document.
+    /// The value's bytes in the document.
     pub(super) span: Range<usize>,
     pub(super) kind: ValueKind,
 }

@@ -4,7 +4,7 @@ use apollo_parser::{Lexer, TokenKind};
 
 const MAX_DOCUMENT_BYTES: usize = 256 << 10;
 
-/// Not counting white space, commas and comments.
+/// The maximum number of tokens in a document, not counting white space, commas and comments.
 const MAX_TOKENS: usize = 20_000;
 
 /// Maximum nesting of brackets, and of fragments.

@@ -23,11 +23,11 @@ use crate::decode::output_budget;
 type Mask<'a> = &'a dyn Fn(&RawValue) -> Result<Option<String>, String>;
 
 pub struct Masks<'a> {
-    /// For the arguments of the top-level field.
+    /// The mask for the arguments of the top-level field.
     pub top_level: Mask<'a>,
-    /// For those of other fields and of directives.
+    /// The mask for the arguments of other fields and of directives.
     pub nested: Mask<'a>,
-    /// For the parts of the request that do not run, and in which no secret could be located.
+    /// Hashes the parts of the request that do not run, and in which no secret could be located.
     pub hash: &'a dyn Fn(&[u8]) -> String,
 }
 
@@ -113,7 +113,7 @@ struct Editor<'a> {
     used: BTreeSet<&'a str>,
     /// The variables that feed something hidden or ignored.
     masked: BTreeSet<&'a str>,
-    /// They never overlap.
+    /// The replacements, which never overlap.
     edits: Vec<(Range<usize>, String)>,
 }
 

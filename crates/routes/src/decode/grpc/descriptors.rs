@@ -25,7 +25,7 @@ pub struct DescriptorError(String);
 #[derive(Clone)]
 pub struct Descriptors {
     sha256: String,
-    /// By path.
+    /// The methods, by path.
     methods: Arc<BTreeMap<String, Method>>,
     redacted: Arc<BTreeSet<String>>,
 }

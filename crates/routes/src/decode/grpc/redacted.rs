@@ -8,7 +8,7 @@ use super::wire::{self, Payload};
 const SET_FILE: u32 = 1;
 const FILE_PACKAGE: u32 = 2;
 const FILE_MESSAGE: u32 = 4;
-/// Of a message or a field.
+/// The field number of `name` in the descriptor of a message or a field.
 const NAME: u32 = 1;
 const MESSAGE_FIELD: u32 = 2;
 const MESSAGE_NESTED: u32 = 3;

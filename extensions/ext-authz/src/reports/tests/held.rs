@@ -4,7 +4,7 @@ use approval_api::names::Principal;
 
 use super::*;
 
-/// As `approvalctl policy draft` writes a backend, with a gated and a refused route.
+/// A backend as `approvalctl policy draft` writes it, with a gated and a refused route.
 fn drafted() -> String {
     let route = |method| format!("[[backends.git.routes]]\nrequest = \"{method} /{{rest...}}\"\n");
     let mut text = "[backends.git]\nmode = \"observe\"\nwait = \"50s\"\n".to_owned();

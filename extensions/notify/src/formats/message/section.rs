@@ -40,18 +40,19 @@ const MAX_SHARED_NOTICES: usize = 5;
 /// escaping.
 #[derive(Clone, Debug)]
 pub(crate) struct Section {
-    /// Such as "Approval wanted: Delete workspace w1".
+    /// A heading such as "Approval wanted: Delete workspace w1".
     pub(super) heading: String,
     details: LabeledFields,
     /// Whether the request has high severity and is still undecided.
     pub(crate) is_severe: bool,
-    /// Without its context.
+    /// The approval, without its context.
     pub(super) approval: Approval,
-    /// For finding the outliers in a group. `None` if it is not pending, or the digest had no room.
+    /// A summary of the context, for finding the outliers in a group. `None` if it is not pending,
+    /// or the digest had no room.
     parameters: Option<Arc<Summary>>,
     /// How many requests it stands for.
     pub(super) size: usize,
-    /// Its page.
+    /// The URL of the request's page.
     pub(super) link: Option<String>,
     pub(super) namespace: Namespace,
 }

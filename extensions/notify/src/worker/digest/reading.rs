@@ -22,9 +22,9 @@ use crate::worker::{
 /// The events of one page that people will read about.
 #[derive(Default)]
 struct Selection<'a> {
-    /// For the digest, with at most one event for each approval.
+    /// The events for the digest, with at most one event for each approval.
     announcements: Vec<ApprovalEvent<'a>>,
-    /// For follow-ups.
+    /// The events for follow-ups.
     decisions: Vec<ApprovalEvent<'a>>,
 }
 

@@ -181,7 +181,7 @@ async fn groups_that_no_policy_can_name_are_ignored() {
     assert!(identity.groups.is_empty(), "no claim is configured");
 }
 
-/// As Entra ID, Keycloak, Okta and AD FS send groups, or do not.
+/// The cases show how Entra ID, Keycloak, Okta and AD FS send groups, or do not.
 #[tokio::test]
 async fn a_token_without_groups_says_which_claim_is_wrong() {
     let key = Key::ed();

@@ -13,10 +13,10 @@ use crate::{
 pub const CREDENTIALS: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "agent"), ("AWS_SECRET_ACCESS_KEY", "agent-secret")];
 
-/// It is killed when it is dropped.
+/// A SeaweedFS server. It is killed when it is dropped.
 pub struct Seaweed {
     pub address: SocketAddr,
-    /// Its Unix sockets, which it leaves in `/tmp` when it is killed.
+    /// The server's Unix sockets, which it leaves in `/tmp` when it is killed.
     sockets: Vec<String>,
     _child: Child,
     _dir: TempDir,
