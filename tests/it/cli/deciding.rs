@@ -122,7 +122,8 @@ async fn a_missing_reason_is_asked_for() {
     }
     for (id, expected) in [(one.id, ApprovalState::Denied), (two.id, ApprovalState::Revoked)] {
         let closed = viewer.get(&id).await.unwrap();
-        assert_eq!((closed.state(), closed.close_reason.as_str()), (expected, "still needed"));
+        assert_eq!(closed.state(), expected);
+        assert_eq!(closed.close_reason.as_str(), "still needed");
     }
 
     let piped = alice.runs(&["revoke", "w2"]).await;
@@ -234,7 +235,8 @@ async fn several_ids_are_reported_one_by_one_and_the_first_failure_sets_the_exit
 
     let revoked = ["revoke", &one.id, short(&two), "--reason", "the wrong ones"];
     let ran = Person::of("bob", server.address).runs(&revoked).await;
-    assert_eq!((ran.code, ran.out.matches("revoked: ").count()), (Some(0), 2), "{ran:?}");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(ran.out.matches("revoked: ").count(), 2, "{ran:?}");
 }
 
 #[tokio::test]

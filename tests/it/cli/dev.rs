@@ -176,7 +176,8 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
     let mut command = program();
     command.args(["dev", "--listen", &address, "--data-dir"]).arg(dir.path());
     let ran = run(command).await;
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(1), 1), "{ran:?}");
+    assert_eq!(ran.code, Some(1), "{ran:?}");
+    assert_eq!(ran.err.lines().count(), 1, "{ran:?}");
     assert!(ran.err.contains("pass --listen"), "{ran:?}");
 }
 

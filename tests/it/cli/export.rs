@@ -11,12 +11,13 @@ use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 use serde_json::Value;
 use tokio::{io::AsyncReadExt, process::Command};
+use tonic::Code;
 
 use crate::{
     database::Database,
     export::{order, orders, rows},
     fixture::Fixture,
-    harness::{Caller, refusal},
+    harness::{Caller, assert_error},
     program::{Person, Terminal},
     requests::{for_person, with_reason},
     samples::{
@@ -63,7 +64,8 @@ async fn row_says_what_ran_and_who_allowed_it() {
     use_budget(&backend, formulas).await;
 
     let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
-    assert_eq!((export.code, export.err.as_str()), (Some(0), ""));
+    assert_eq!(export.code, Some(0));
+    assert_eq!(export.err.as_str(), "");
     let [used, denied, consumed] = &rows(&export.out)[..] else { panic!("{}", export.out) };
     for (column, expected) in [
         ("id", approval.id.as_str()),
@@ -151,7 +153,8 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         } else {
             ""
         };
-        assert_eq!((export.code, export.err.as_str()), (Some(0), note), "{subject} {more:?}");
+        assert_eq!(export.code, Some(0), "{subject} {more:?}");
+        assert_eq!(export.err.as_str(), note, "{subject} {more:?}");
         assert_eq!(orders(&export.out), expected, "{subject} {more:?}");
     }
     let refused = Person::of("backend", server.address).runs(&list).await;
@@ -185,7 +188,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
     }
     for start_time in [period.end_time, Some(ProtoTimestamp { seconds: i64::MIN, nanos: -1 })] {
         let refused = alice.list(ListApprovalsRequest { start_time, ..period.clone() }).await;
-        assert_eq!(refusal(&refused.unwrap_err()).1, "FIELD_INVALID");
+        assert_error(refused, Code::InvalidArgument, "FIELD_INVALID");
     }
 }
 
@@ -209,7 +212,8 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
     ] {
         let list = [&["list", "--output", "csv"], period].concat();
         let export = Person::of("viewer", server.address).runs(&list).await;
-        assert_eq!((export.code, export.err.as_str()), (Some(0), expected), "{period:?}");
+        assert_eq!(export.code, Some(0), "{period:?}");
+        assert_eq!(export.err.as_str(), expected, "{period:?}");
         assert_eq!(orders(&export.out), ["kept"]);
     }
 }

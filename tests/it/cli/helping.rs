@@ -83,7 +83,8 @@ async fn command_of_the_other_program_gets_a_pointer_to_it() {
                 continue;
             }
             let ran = run(start_other(&[command.as_str()])).await;
-            assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{command}: {ran:?}");
+            assert_eq!(ran.code, Some(2), "{command}: {ran:?}");
+            assert_eq!(ran.err.lines().count(), 1, "{command}: {ran:?}");
             assert!(ran.err.contains(&format!("{owner} {command}")), "{command}: {ran:?}");
         }
     }
@@ -114,7 +115,8 @@ async fn bash_completes() {
         let mut bash = Command::new("bash");
         bash.args(["-c", ask, "bash"]).args(words.split(' ')).current_dir(dir.path());
         let ran = run(bash).await;
-        assert_eq!((ran.out.trim(), ran.err.as_str()), (*offered, ""), "{words}");
+        assert_eq!(ran.out.trim(), *offered, "{words}");
+        assert_eq!(ran.err.as_str(), "", "{words}");
     }
 }
 

@@ -30,7 +30,8 @@ pub(super) fn refusal(ran: &CommandOutput) -> &str {
         "cancel": true,
         "errorMessage": reason,
     });
-    assert_eq!((ran.code, serde_json::from_str(&ran.out).ok()), (Some(2), Some(expected)));
+    assert_eq!(ran.code, Some(2));
+    assert_eq!(serde_json::from_str(&ran.out).ok(), Some(expected));
     reason
 }
 
@@ -61,7 +62,8 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     let first_line = held.err.lines().next().unwrap();
     assert!(first_line.ends_with(&format!("/approvals/{}", approval.id)), "{held:?}");
     assert!(held.err.contains("Do not repeat it now"), "{held:?}");
-    assert_eq!((approval.action.as_str(), approval.workspace_id.as_str()), ("run_command", "prod"));
+    assert_eq!(approval.action.as_str(), "run_command");
+    assert_eq!(approval.workspace_id.as_str(), "prod");
     let title = &approval.title;
     assert!(
         title.starts_with("terraform destroy, in ") && title.ends_with(", for prod"),
@@ -78,7 +80,8 @@ async fn a_command_runs_only_with_an_approval_and_once() {
 
     alice.approve(&approval.id).await;
     let allowed = ask("t2", "0s").await;
-    assert_eq!((allowed.code, allowed.err.as_str()), (Some(0), ""));
+    assert_eq!(allowed.code, Some(0));
+    assert_eq!(allowed.err.as_str(), "");
     let comment = "This call was approved.\nAn approver wrote:\n> as discussed";
     let output = json!({ "hookEventName": "PreToolUse", "additionalContext": comment });
     assert_eq!(allowed.out, format!("{}\n", json!({ "hookSpecificOutput": output })));
@@ -243,7 +246,8 @@ async fn tool_option_selects_other_tools_but_no_shell_commands() {
 
         let Some(action) = action else { continue };
         let newest = session.alice.newest().await;
-        assert_eq!((newest.action.as_str(), newest.on_behalf_of.as_str()), (action, "sam"));
+        assert_eq!(newest.action.as_str(), action);
+        assert_eq!(newest.on_behalf_of.as_str(), "sam");
         assert!(newest.title.contains(if tool == "Bash" { command } else { tool }), "{newest:?}");
     }
 }
@@ -308,7 +312,8 @@ async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
         shell
     };
     let installed = run(shell(&format!("{environment}; {install} --wait 0s"))).await;
-    assert_eq!((installed.code, installed.err.as_str()), (Some(0), ""));
+    assert_eq!(installed.code, Some(0));
+    assert_eq!(installed.err.as_str(), "");
     let settings = std::fs::read(home.path().join(".claude/settings.json")).unwrap();
     let settings: Value = serde_json::from_slice(&settings).unwrap();
     let line = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().unwrap();
@@ -343,7 +348,8 @@ async fn hook_test_explains_a_command_offline() {
         let mut command = bare(&[&["hook", "test"], arguments].concat());
         command.current_dir(env!("CARGO_WORKSPACE_DIR"));
         let ran = run(command).await;
-        assert_eq!((ran.code, ran.err.as_str()), (Some(code), ""), "{arguments:?}");
+        assert_eq!(ran.code, Some(code), "{arguments:?}");
+        assert_eq!(ran.err.as_str(), "", "{arguments:?}");
         printed += &format!("{arguments:?}\n{}\n", ran.out);
     }
 

@@ -176,7 +176,8 @@ async fn install_keeps_links_modes_and_neighbouring_hooks() {
     assert_eq!(home.install(&person, &["claude"]).await.code, Some(0));
     let settings: Value = serde_json::from_str(&home.read("dotfiles/claude.json")).unwrap();
     let groups = settings["hooks"]["PreToolUse"].as_array().unwrap();
-    assert_eq!((groups.len(), &groups[0]), (2, &json!({ "hooks": [handler("true")] })));
+    assert_eq!(groups.len(), 2);
+    assert_eq!(groups[0], json!({ "hooks": [handler("true")] }));
     assert_eq!(fs::metadata(target).unwrap().permissions().mode() & 0o777, 0o640);
 }
 

@@ -154,7 +154,8 @@ async fn wake_gives_an_approvers_words_to_claude_but_not_to_codex() {
     session.withdraw(&session.hold(&shell("four")).await).await;
     let codex = session.wake("codex", "1h").await;
     let output: Value = serde_json::from_str(&codex.out).unwrap();
-    assert_eq!((codex.code, &output["decision"]), (Some(0), &json!("block")));
+    assert_eq!(codex.code, Some(0));
+    assert_eq!(output["decision"], json!("block"));
     for words in ["Denied.", "two, for", REPEAT, "three, for", "was withdrawn"] {
         assert!(codex.out.contains(words), "{words}: {codex:?}");
     }
@@ -339,7 +340,8 @@ async fn result_is_reported_only_if_the_agent_saw_the_operation_end() {
         after["hook_event_name"] = name.into();
         after.as_object_mut().unwrap().extend(fields.as_object().cloned().unwrap());
         let ran = hook(session.command(&["report", agent]), &after.to_string()).await;
-        assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+        assert_eq!(ran.code, Some(0));
+        assert_eq!(ran.err.as_str(), "");
         assert_eq!(ran.out.contains("> as discussed"), matches!(agent, "gemini" | "qwen"));
 
         let approval = session.alice.get(&id).await.unwrap();

@@ -186,7 +186,8 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     );
     for message in ["You are logged out.\n", "You were not logged in.\n"] {
         let logout = run(home.command(&["logout"])).await;
-        assert_eq!((logout.code, &*logout.out), (Some(0), message));
+        assert_eq!(logout.code, Some(0));
+        assert_eq!(&*logout.out, message);
         assert_eq!(approve("delete_workspace").await.code, Some(4));
     }
 

@@ -71,7 +71,9 @@ async fn count_adds_up_all_chunks() {
     let counted = store.stats(&namespace, &Selection::All, period, Duration::MAX, || async {});
     let total = counted.await.unwrap().stats.total;
 
-    assert_eq!((total.approved, total.denied, total.expired), (3482, 1500, 30));
+    assert_eq!(total.approved, 3482);
+    assert_eq!(total.denied, 1500);
+    assert_eq!(total.expired, 30);
     assert_eq!(total.requests(), 5012);
 }
 

@@ -17,13 +17,15 @@ async fn workspace(person: &Person, arguments: &str) -> CommandOutput {
 
 async fn succeeds(person: &Person, arguments: &str) -> String {
     let ran = workspace(person, arguments).await;
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{arguments}");
+    assert_eq!(ran.code, Some(0), "{arguments}");
+    assert_eq!(ran.err.as_str(), "", "{arguments}");
     ran.out
 }
 
 async fn fails(person: &Person, arguments: &str, code: i32, why: &str) {
     let ran = workspace(person, arguments).await;
-    assert_eq!((ran.code, ran.out.as_str()), (Some(code), ""), "{arguments}: {ran:?}");
+    assert_eq!(ran.code, Some(code), "{arguments}: {ran:?}");
+    assert_eq!(ran.out.as_str(), "", "{arguments}: {ran:?}");
     assert!(ran.err.contains(why), "{arguments}: {ran:?}");
 }
 
@@ -148,10 +150,8 @@ async fn put_names_a_deleted_parent_and_warns_when_old_tags_return() {
     fails(&admin, "put w1 --parent team", 5, "the parent team was deleted").await;
 
     let revived = workspace(&admin, "put team").await;
-    assert_eq!(
-        (revived.code, revived.out.as_str()),
-        (Some(0), "added: team [sandbox] as a root\n")
-    );
+    assert_eq!(revived.code, Some(0));
+    assert_eq!(revived.out.as_str(), "added: team [sandbox] as a root\n");
     assert!(revived.err.contains("has its old tags again"), "{revived:?}");
 
     succeeds(&admin, "delete team").await;

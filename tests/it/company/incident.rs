@@ -6,6 +6,7 @@ use approval_client::proto::{ApprovalState, OperationResult, Outcome};
 use futures_util::future::join_all;
 use tempfile::TempDir;
 use tokio::process::Command;
+use tonic::Code;
 
 use super::{
     fixture::{Company, Employee, PRIYA, policy},
@@ -16,7 +17,7 @@ use crate::{
     documents::{read, section},
     edit::Edit,
     fixture::Fixture,
-    harness::{id, refusal, request},
+    harness::{assert_error, id, request},
     notify::Endpoint,
     program::{self, CommandOutput, Person, bare, isolated, run},
     receiver::Receiver,
@@ -118,7 +119,7 @@ async fn on_call_stops_two_tenants_and_resumes_one() {
     // One tenant's calls exceed the log's limit, but don't hide the other tenant's call.
     let calls = (0..150).map(|number| request(&format!("w{number}"), "read_secrets"));
     for refused in join_all(calls.map(|call| agent.ask(in_namespace(GLOBEX, call)))).await {
-        assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+        assert_error(refused, Code::FailedPrecondition, "STOPPED");
     }
     agent
         .ask(in_namespace(INITECH, request("platform-staging", "read_secrets")))
@@ -145,7 +146,7 @@ async fn on_call_stops_two_tenants_and_resumes_one() {
     let (_, status) = olga.person.types_within(60, &["status", "--namespace", GLOBEX]).ends().await;
     olga.expect(&format!("{} -r fixed", suggestion(&status, "resume")), 0, "resumed").await;
     let held = id(&attack(GLOBEX).await.unwrap());
-    assert_eq!(refusal(&attack(INITECH).await.unwrap_err()).1, "STOPPED");
+    assert_error(attack(INITECH).await, Code::FailedPrecondition, "STOPPED");
 
     // An approval is too late to deny, and a result is not hers to report.
     let approver = company.caller(PRIYA).await.in_namespace(GLOBEX);

@@ -110,7 +110,8 @@ fn ports(process: &Process) -> usize {
 async fn disabled_inbox_opens_no_port() {
     let site = OidcInbox::new().await;
     let without = ServerBuilder::new(&site.database.url).spawn().await;
-    assert_eq!((ports(&site.process), ports(&without)), (3, 2));
+    assert_eq!(ports(&site.process), 3);
+    assert_eq!(ports(&without), 2);
 }
 
 #[tokio::test]

@@ -228,10 +228,8 @@ async fn approver_revokes_an_approval() {
     browser.press("button", "Revoke").await;
     browser.see("Revoked by alice").await;
     let revoked = site.backend.get(&approval).await.unwrap();
-    assert_eq!(
-        (revoked.state(), &revoked.close_reason[..]),
-        (ApprovalState::Revoked, "the wrong one")
-    );
+    assert_eq!(revoked.state(), ApprovalState::Revoked);
+    assert_eq!(&revoked.close_reason[..], "the wrong one");
 }
 
 #[tokio::test]

@@ -2,12 +2,13 @@
 
 use approval_client::proto::{Decision, OperationResult, Outcome, RequireApprovalRequest};
 use serde_json::json;
+use tonic::Code;
 
 use super::OidcInbox;
 use crate::{
     browser::{Browser, PHONE},
     documents::recipe,
-    harness::{refusal, request},
+    harness::{assert_error, request},
     notify::{Endpoint, until_followed},
     receiver::Receiver,
     requests::with_reason,
@@ -103,11 +104,11 @@ async fn break_glass_approval_is_visible_to_everybody() {
         ..with_reason(reason, request("prod", "emergency_deploy"))
     };
 
-    assert_eq!(refusal(&site.backend.ask(asked("")).await.unwrap_err()).1, "FIELD_INVALID");
+    assert_error(site.backend.ask(asked("")).await, Code::InvalidArgument, "FIELD_INVALID");
 
     let held = site.backend.require_pending(asked("checkout is down")).await.id;
     let by_token = site.process.caller("alice").await.decide(&held, Decision::Approve).await;
-    assert_eq!(refusal(&by_token.unwrap_err()).1, "LOGIN_REQUIRED");
+    assert_error(by_token, Code::PermissionDenied, "LOGIN_REQUIRED");
 
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url(&format!("/approvals/{held}"))).await;

@@ -112,7 +112,8 @@ async fn signing_out_ends_the_session() {
     site.log_in(&mut browser, "alice", "/").await;
     let cookie =
         browser.run("return (await context.cookies()).find((one) => one.name === 'session')").await;
-    assert_eq!((&cookie["httpOnly"], &cookie["sameSite"]), (&json!(true), &json!("Lax")));
+    assert_eq!(cookie["httpOnly"], json!(true));
+    assert_eq!(cookie["sameSite"], json!("Lax"));
     browser.run("await page.locator('.account summary').click()").await;
     browser.press("button", "Sign out").await;
     browser.see("You are signed out").await;
@@ -286,7 +287,8 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
 
     let link = browser.run("return await page.getByRole('link').getAttribute('href')").await;
     let link = Url::parse(link.as_str().unwrap()).unwrap();
-    assert_eq!((link.host_str(), link.port()), (Some("127.0.0.1"), Some(9)));
+    assert_eq!(link.host_str(), Some("127.0.0.1"));
+    assert_eq!(link.port(), Some(9));
     let (_, code) = link.query_pairs().next().unwrap();
 
     // The code is in the address of the page, and so in logs. The seal is only in the link.

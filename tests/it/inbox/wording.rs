@@ -185,7 +185,8 @@ impl Scene {
         let terminal = bob.types(&["approve", "w1"]);
         let ended = tokio::time::timeout(Duration::from_secs(30), terminal.ends()).await;
         let (code, screen) = ended.unwrap();
-        assert_eq!((code, self.approval().await.version), (Some(exit_code), before), "{screen}");
+        assert_eq!(code, Some(exit_code), "{screen}");
+        assert_eq!(self.approval().await.version, before, "{screen}");
         self.record("approve", screen.lines());
     }
 

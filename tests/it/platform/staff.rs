@@ -1,7 +1,9 @@
 //! Staff have a role in every namespace, so each page must say which one it is about.
 
+use tonic::Code;
+
 use super::fixture::{LIDAR, Platform, TENANT, User, assert_text};
-use crate::{fixture::Fixture, harness::refusal, notify::Endpoint, receiver::Receiver};
+use crate::{fixture::Fixture, harness::assert_error, notify::Endpoint, receiver::Receiver};
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
@@ -30,8 +32,8 @@ async fn stop_names_its_namespace_and_says_that_the_others_keep_running() {
     phone.press("button", "Continue").await;
     phone.press("button", "Stop everything").await;
     phone.see(&format!("Stopped: everything in the namespace {TENANT}")).await;
-    let refused = platform.backend.ask(User::Member.deletes(LIDAR)).await.unwrap_err();
-    assert_eq!(refusal(&refused).1, "STOPPED");
+    let refused = platform.backend.ask(User::Member.deletes(LIDAR)).await;
+    assert_error(refused, Code::FailedPrecondition, "STOPPED");
     phone.see("No other stops are active in the namespace").await;
 
     let mut owner = platform.phone(User::Owner, &platform.tenant_url("/stop")).await;

@@ -3,11 +3,12 @@
 use std::{io::ErrorKind, net::TcpListener};
 
 use approval_client::proto::ApprovalState;
+use tonic::Code;
 
 use super::fixture::{
     LIDAR, PERCEPTION, Platform, RESEARCH_VISION, ROOT, TENANT, User, VISION, assert_text,
 };
-use crate::harness::refusal;
+use crate::harness::assert_error;
 
 /// Both output streams of a command in the tenant's namespace.
 async fn output(platform: &Platform, user: User, command: &str) -> String {
@@ -115,10 +116,11 @@ async fn stop_of_a_name_or_a_short_id_fails_but_blocks_that_id() {
     for typed in ["vision-prod", "#3d8e61b7"] {
         let ran =
             owner.runs(&["stop", "-r", "help", "--namespace", TENANT, "--workspace", typed]).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{ran:?}");
+        assert_eq!(ran.code, Some(1), "{ran:?}");
+        assert_eq!(ran.out.as_str(), "", "{ran:?}");
         assert_text(&ran.err, &["is NOT stopped", VISION, "approvalctl resume"], &[]);
-        let refused = platform.backend.ask(User::Member.deletes(typed)).await.unwrap_err();
-        assert_eq!(refusal(&refused).1, "STOPPED");
+        let refused = platform.backend.ask(User::Member.deletes(typed)).await;
+        assert_error(refused, Code::FailedPrecondition, "STOPPED");
     }
 
     // A name that equals another workspace's id must not make that workspace's stop fail.

@@ -44,7 +44,8 @@ async fn fill_call_slots(server: &TestServer, limit: u32, subject: &str) -> Peer
         peer.begin(2 * call + 1, "RequireApproval", subject).await;
     }
     let answer = peer.read_to(HEADERS).await.unwrap();
-    assert_eq!((answer.stream, answer.flags & END_STREAM), (2 * limit + 1, END_STREAM));
+    assert_eq!(answer.stream, 2 * limit + 1);
+    assert_eq!(answer.flags & END_STREAM, END_STREAM);
     peer
 }
 

@@ -205,7 +205,8 @@ async fn headers_and_streams_are_limited_by_the_settings() {
     literal(&mut more, "x", &"y".repeat(12_000));
     peer.send(&[first, frame(CONTINUATION, END_HEADERS, 1, &more)].concat()).await.unwrap();
     let refused = peer.read_to(HEADERS).await.unwrap();
-    assert_eq!((refused.stream, refused.flags & END_STREAM), (1, END_STREAM));
+    assert_eq!(refused.stream, 1);
+    assert_eq!(refused.flags & END_STREAM, END_STREAM);
 
     for stream in (3..).step_by(2).take(1_024) {
         peer.begin(stream, "RequireApproval", "backend").await;
@@ -213,6 +214,7 @@ async fn headers_and_streams_are_limited_by_the_settings() {
     let one_more = 3 + 2 * 1_024;
     peer.begin(one_more, "RequireApproval", "backend").await;
     let refused = peer.read_to(RST_STREAM).await.unwrap();
-    assert_eq!((refused.stream, refused.code()), (one_more, REFUSED_STREAM));
+    assert_eq!(refused.stream, one_more);
+    assert_eq!(refused.code(), REFUSED_STREAM);
     assert_others_are_served(server.address).await;
 }

@@ -2,12 +2,12 @@
 
 use approval_client::proto::{WatchApprovalsRequest, WatchApprovalsResponse};
 use approval_service::transport::limits::Limits;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::server;
 use crate::{
     fixture::Fixture,
-    harness::{Caller, refusal, request},
+    harness::{Caller, assert_error, request},
     poll::until_some,
     server::LIMITS,
     watch,
@@ -30,7 +30,7 @@ async fn principals_at_their_stream_limit_can_still_ask_and_decide() {
         for _ in 0..5 {
             streams.push(open(caller).await.unwrap());
         }
-        assert_eq!(refusal(&open(caller).await.unwrap_err()).1, "TOO_MANY_CALLS");
+        assert_error(open(caller).await, Code::ResourceExhausted, "TOO_MANY_CALLS");
     }
     alice.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
 }

@@ -15,7 +15,7 @@ use super::{CLASSES, start};
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, binding, refusal},
+    harness::{Caller, assert_error, binding, refusal},
     poll::eventually,
     raw_http,
     requests::{in_namespace, large_request, with_wait},
@@ -210,5 +210,5 @@ async fn queued_call_loses_a_removed_credential() {
     let tokens = tokens_text().must_replace("subject = \"alice\"", "subject = \"nobody\"");
     server.reload(&policy_text(), &tokens).await;
     drop(held);
-    assert_eq!(refusal(&list.await.unwrap_err()).1, "UNAUTHENTICATED");
+    assert_error(list.await, Code::Unauthenticated, "UNAUTHENTICATED");
 }

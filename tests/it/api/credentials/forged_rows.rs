@@ -9,6 +9,7 @@ use approval_core::{
 };
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use tempfile::TempDir;
+use tonic::Code;
 use uuid::Uuid;
 
 use super::forged_changes::{approval, logged_change};
@@ -16,7 +17,7 @@ use crate::{
     database::{Database, connect},
     documents::recipe,
     fixture::Fixture,
-    harness::{TestServer, refusal, request},
+    harness::{TestServer, assert_error, request},
     program::RESUME_RESTORE,
     requests::with_key,
     samples::budgets::refund,
@@ -249,7 +250,7 @@ async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
     let warnings = site.begin_history().await;
     let server = start().await;
     let backend = server.caller("backend").await;
-    assert_eq!(refusal(&backend.ask(of_approval).await.unwrap_err()).1, "IDEMPOTENCY_KEY_SPENT");
+    assert_error(backend.ask(of_approval).await, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
     assert_eq!(backend.ask(of_budget).await.unwrap().outcome(), Outcome::Pending);
     assert_names(&warnings, &[consumed, used]);
 }
@@ -319,8 +320,8 @@ async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {
     assert_eq!(site.begin_history().await, "");
     let server = ServerBuilder::new(&site.database.url).policy(&policy).start().await;
     for call in calls {
-        let refused = server.caller("backend").await.ask(call).await.unwrap_err();
-        assert_eq!(refusal(&refused).1, "STOPPED_AFTER_USE");
+        let refused = server.caller("backend").await.ask(call).await;
+        assert_error(refused, Code::FailedPrecondition, "STOPPED_AFTER_USE");
     }
 }
 
@@ -348,7 +349,7 @@ async fn new_history_replaces_a_stop_that_cannot_be_read() {
     site.run(&["force-resume", &readable.to_string(), "--reason", "forged"]).await;
     let server = site.server().await;
     let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
-    assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+    assert_error(refused, Code::FailedPrecondition, "STOPPED");
     server.drain().await;
     site.run(&["force-resume", &unreadable.to_string(), "--reason", "forged"]).await;
     site.assert_works().await;

@@ -145,7 +145,8 @@ async fn waiting_call_that_loses_its_permission_is_not_allowed() {
     assert_eq!(alice.state(&held).await, ApprovalState::Approved);
     server.reload(&policy_text(), &tokens_text()).await;
     let through = server.caller("backend").await.require("w1", "delete_workspace").await;
-    assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held));
+    assert_eq!(through.outcome(), Outcome::Approved);
+    assert_eq!(id(&through), held);
 }
 
 #[tokio::test]

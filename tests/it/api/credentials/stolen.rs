@@ -76,7 +76,8 @@ async fn approvals_of_a_distrusted_principal_are_revoked() {
     let start = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let received = events(&bob, start, 7).await;
     let last = received.last().unwrap();
-    assert_eq!((last.r#type(), last.actor.as_str()), (EventType::Revoked, ""));
+    assert_eq!(last.r#type(), EventType::Revoked);
+    assert_eq!(last.actor.as_str(), "");
     assert_eq!(last.approval().map(|approval| &approval.id), Some(&by_alice));
 
     let again = backend.require("w1", "delete_workspace").await;

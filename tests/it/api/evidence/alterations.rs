@@ -67,7 +67,8 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
     let owner = site.database.connect().await;
     owner.batch_execute(DISABLE_PROTECTIONS).await.unwrap();
     let unchanged = site.audit(&store, &tree).await.expect("nothing is altered yet");
-    assert_eq!((unchanged.verified, unchanged.is_complete()), (4, true));
+    assert_eq!(unchanged.verified, 4);
+    assert!(unchanged.is_complete());
 
     let mut altered = 0;
     for (table, rows) in [("events", 4), ("approvals", 1)] {

@@ -2,12 +2,13 @@
 
 use approval_client::proto::Outcome;
 use approval_evidence::VerifyError;
+use tonic::Code;
 
 use super::{SigningDeployment, limits::erase};
 use crate::{
     edit::Edit,
     export::rows,
-    harness::refusal,
+    harness::assert_error,
     program::Person,
     requests::with_key,
     samples::orders::{REFUNDS, refund, use_budget, uses},
@@ -68,12 +69,13 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     assert!(public.iter().all(|text| after.contains(text)), "{after}");
     assert!(after.contains("not in this file") && !after.contains("A-17"), "{after}");
     let counts = site.audit(&site.database.store(), &tree).await.unwrap();
-    assert_eq!((counts.verified, counts.erased), (1, 1));
+    assert_eq!(counts.verified, 1);
+    assert_eq!(counts.erased, 1);
     assert_eq!(uses(&viewer).await[0].amount, "20");
     let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
     assert_ne!(rows(&export.out)[0]["erased_utc"], "");
 
-    assert_eq!(refusal(&backend.ask(keyed).await.unwrap_err()).1, "IDEMPOTENCY_KEY_REUSED");
+    assert_error(backend.ask(keyed).await, Code::Aborted, "IDEMPOTENCY_KEY_REUSED");
     use_budget(&backend, refund("w1", "B-1", 20)).await;
     let over = backend.require_outcome(refund("w1", "B-2", 20), Outcome::Pending).await;
     assert_eq!(over.outcome(), Outcome::Pending);

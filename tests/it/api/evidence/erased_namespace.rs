@@ -6,11 +6,12 @@ use approval_api::names::Namespace;
 use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::approval::stop::Stop;
 use jiff::SignedDuration;
+use tonic::Code;
 
 use super::{SigningDeployment, one_operation};
 use crate::{
     database::{FAIL_UPDATES, connect},
-    harness::{refusal, request},
+    harness::{assert_error, request},
     poll::eventually,
     program::RESUME_RESTORE,
     requests::in_namespace,
@@ -204,7 +205,7 @@ async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
         backend.ask(refund("w1", "order-2", 500)).await.map(drop),
         backend.ask(refund("w1", "order-4", 1)).await.map(drop),
     ] {
-        assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+        assert_error(refused, Code::FailedPrecondition, "STOPPED");
     }
     alice.lift(&denied).await.expect("it changes nothing");
     site.assert_erased(&private).await;
@@ -263,7 +264,7 @@ async fn restore_repeats_the_erasure_and_the_stop() {
     site.run_as_owner(&["force-resume", "--restore", "--reason", "a test"]).await;
     let server = site.server().await;
     let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
-    assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+    assert_error(refused, Code::FailedPrecondition, "STOPPED");
     site.assert_erased(&private).await;
 }
 
@@ -310,7 +311,7 @@ async fn restore_skips_an_erasure_only_if_its_data_is_damaged() {
     site.run_as_owner(RESUME_RESTORE).await;
     let server = site.server().await;
     let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
-    assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+    assert_error(refused, Code::FailedPrecondition, "STOPPED");
 
     alter(&set_person("sam@example.com")).await;
     site.run_as_owner(&ERASE).await;

@@ -59,7 +59,9 @@ async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
     }
     let store = site.database.store();
     let counts = site.audit(&store, &tree).await.unwrap();
-    assert_eq!((counts.verified, counts.erased, counts.is_complete()), (5, 4, false));
+    assert_eq!(counts.verified, 5);
+    assert_eq!(counts.erased, 4);
+    assert!(!counts.is_complete());
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(3));
 
     let forge = "SET session_replication_role = replica;
@@ -86,7 +88,8 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     site.database.until_count(events, 4..=4).await;
     let tree = site.until_signed().await;
     let counts = site.audit(&site.database.store(), &tree).await.unwrap();
-    assert_eq!((counts.verified, counts.deleted), (4, 4));
+    assert_eq!(counts.verified, 4);
+    assert_eq!(counts.deleted, 4);
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(3));
     assert_eq!(site.run(&["receipt", &new, "--output", "r.json"]).await.status.code(), Some(0));
     let check = site.verify(&["r.json", "--key", &site.key]).await;
@@ -121,10 +124,9 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
     for (clock, unsigned, late) in [("0 seconds", 4, 0), ("2 minutes", 0, 4)] {
         site.database.move_clock(clock).await;
         let counts = site.audit(&site.database.store(), &tree).await.unwrap();
-        assert_eq!(
-            (counts.unsigned, counts.late, counts.is_complete()),
-            (unsigned, late, late == 0)
-        );
+        assert_eq!(counts.unsigned, unsigned);
+        assert_eq!(counts.late, late);
+        assert_eq!(counts.is_complete(), late == 0);
     }
 }
 
@@ -145,7 +147,8 @@ async fn events_from_before_the_proofs_are_counted_and_not_verified() {
 
     let tree = site.until_signed().await;
     let counts = site.audit(&site.database.store(), &tree).await.unwrap();
-    assert_eq!((counts.verified, counts.without_leaf), (4, 8));
+    assert_eq!(counts.verified, 4);
+    assert_eq!(counts.without_leaf, 8);
 
     let none = site.run(&["receipt", &old]).await;
     let why = String::from_utf8(none.stderr).unwrap();

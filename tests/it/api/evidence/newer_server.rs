@@ -7,7 +7,7 @@ use tonic::Code;
 
 use super::SigningDeployment;
 use crate::{
-    harness::{refusal, request},
+    harness::{assert_error, request},
     watch::{events, from},
 };
 
@@ -55,7 +55,7 @@ async fn unknown_cancellation_cause_is_shown_as_unspecified() {
     let backend = server.caller("backend").await;
     let named =
         RequireApprovalRequest { approval_id: cancelled, ..request("w1", "delete_workspace") };
-    assert_eq!(refusal(&backend.ask(named).await.unwrap_err()).1, "NOT_APPROVED");
+    assert_error(backend.ask(named).await, Code::FailedPrecondition, "NOT_APPROVED");
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Pending);
     let kept = format!(
         "SELECT count(*) FROM approval_authority.approvals WHERE cancellation = {NEWER_CAUSE}"

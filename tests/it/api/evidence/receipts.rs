@@ -61,7 +61,8 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
 
     let (code, text) =
         code_and_output(&site.run(&["receipt", &approval, "--output", "r.json"]).await);
-    assert_eq!((code, &*text), (Some(0), "wrote r.json\n"));
+    assert_eq!(code, Some(0));
+    assert_eq!(text, "wrote r.json\n");
     // Without the configuration, and so without the database.
     std::fs::remove_file(site.file("approval-authority.toml")).unwrap();
     let check = ["r.json", "--key", &site.key];

@@ -14,7 +14,7 @@ use super::denied;
 use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, binding, id, refusal, request},
+    harness::{Caller, assert_error, binding, id, refusal, request},
     server::{policy_text, tokens_text},
     watch::event,
 };
@@ -105,10 +105,11 @@ async fn a_page_token_shows_no_hidden_approval() {
     assert_eq!(listed(&next), ["mine"]);
     let again = ListApprovalsRequest { page_token: next.next_page_token, ..one };
     let last = stranger.list(again).await.unwrap();
-    assert_eq!((listed(&last), last.next_page_token.as_str()), (vec!["mine"], ""));
+    assert_eq!(listed(&last), vec!["mine"]);
+    assert_eq!(last.next_page_token.as_str(), "");
 
-    let refused = server.caller("acme-only").await.list(anothers).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = server.caller("acme-only").await.list(anothers).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
 }
 
 #[tokio::test]
@@ -270,10 +271,10 @@ async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     ];
     server.reload(&format!("{}{}", policy_text(), moved.concat()), &tokens_text()).await;
     let seen = stranger.get(&pending).await.unwrap();
-    let refused = stranger.withdraw(&pending).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let refused = stranger.report(&consumed, OperationResult::Succeeded, "").await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = stranger.withdraw(&pending).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
+    let refused = stranger.report(&consumed, OperationResult::Succeeded, "").await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
     assert_eq!(stranger.get(&seen.id).await.unwrap(), seen);
 }
 
@@ -291,10 +292,10 @@ async fn only_its_requester_withdraws_a_request() {
     backend.require("w1", "secret_write").await;
     let pending = backend.require("w1", "secret_write").await.approval.unwrap();
 
-    let refused = stranger.withdraw(&pending.id).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let refused = stranger.report(&consumed, OperationResult::Failed, "").await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = stranger.withdraw(&pending.id).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
+    let refused = stranger.report(&consumed, OperationResult::Failed, "").await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
 
     let mut seen = stranger.get(&pending.id).await.unwrap();
     seen.reader_view = None;
@@ -311,14 +312,16 @@ async fn an_idempotency_key_is_for_its_principal_and_namespace() {
     let held = backend.require_pending(attempt.clone()).await.id;
     alice.approve(&held).await;
     let through = backend.require_outcome(attempt.clone(), Outcome::Approved).await;
-    assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held.clone()));
+    assert_eq!(through.outcome(), Outcome::Approved);
+    assert_eq!(id(&through), held.clone());
 
     let mut elsewhere = attempt.clone();
     elsewhere.namespace = "acme".to_owned();
     let other = server.caller("backend-2").await;
     for (caller, attempt) in [(&other, &attempt), (&backend, &elsewhere)] {
         let answer = caller.require_outcome(attempt.clone(), Outcome::Pending).await;
-        assert_eq!((answer.outcome(), answer.replayed), (Outcome::Pending, false));
+        assert_eq!(answer.outcome(), Outcome::Pending);
+        assert!(!answer.replayed);
         assert_ne!(id(&answer), held);
     }
 }
@@ -342,8 +345,8 @@ async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
             assert_eq!(refusal(&refused), denied("ROLE_MISSING"), "{child:?} below {parent:?}");
         }
 
-        let unseen = stranger.get(&approval).await.unwrap_err();
-        assert_eq!(refusal(&unseen).1, "APPROVAL_NOT_FOUND");
+        let unseen = stranger.get(&approval).await;
+        assert_error(unseen, Code::NotFound, "APPROVAL_NOT_FOUND");
     }
 }
 
@@ -375,8 +378,8 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
         database.until_a_lock_is_waited_for().await;
         away.commit().await.unwrap();
 
-        let refused = waits.await.unwrap().unwrap_err();
-        assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+        let refused = waits.await.unwrap();
+        assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
         admin.put_workspace("nook", "mine").await.unwrap();
     }
 }

@@ -179,24 +179,24 @@ async fn a_role_allows_only_its_own_calls() {
     let Fixture { server, backend, alice, viewer, admin, .. } = Fixture::new().await;
     let held = backend.require("w1", "secret_write").await;
     backend.get(&id(&held)).await.expect("a requester reads what it requested");
-    let refused = backend.decide(&id(&held), Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
-    let refused = backend.list(ListApprovalsRequest::default()).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = backend.decide(&id(&held), Decision::Approve).await;
+    assert_error(refused, Code::PermissionDenied, "NOT_AN_APPROVER");
+    let refused = backend.list(ListApprovalsRequest::default()).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
     let other = server.caller("backend-2").await.get(&id(&held)).await;
     assert_error(other, Code::NotFound, "APPROVAL_NOT_FOUND");
 
     viewer.get(&id(&held)).await.expect("a viewer reads");
-    let refused = viewer.decide(&id(&held), Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
-    let refused = viewer.ask(request("w1", "secret_write")).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = viewer.decide(&id(&held), Decision::Approve).await;
+    assert_error(refused, Code::PermissionDenied, "NOT_AN_APPROVER");
+    let refused = viewer.ask(request("w1", "secret_write")).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
 
-    let refused = alice.put_workspace("w1", "").await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = alice.put_workspace("w1", "").await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
     admin.put_workspace("w1", "").await.unwrap();
-    let refused = admin.decide(&id(&held), Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
+    let refused = admin.decide(&id(&held), Decision::Approve).await;
+    assert_error(refused, Code::PermissionDenied, "NOT_AN_APPROVER");
 }
 
 #[tokio::test]
@@ -210,8 +210,8 @@ async fn a_role_is_limited_to_its_namespace_workspaces_and_actions() {
     let elsewhere = server.caller("acme-only").await;
     let refused = elsewhere.decide(&inside, Decision::Approve).await;
     assert_error(refused, Code::NotFound, "APPROVAL_NOT_FOUND");
-    let refused = elsewhere.list(ListApprovalsRequest::default()).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let refused = elsewhere.list(ListApprovalsRequest::default()).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
 
     let tree = server.caller("tree-approver").await;
     let refused = tree.decide(&outside, Decision::Approve).await;
@@ -219,8 +219,8 @@ async fn a_role_is_limited_to_its_namespace_workspaces_and_actions() {
     tree.decide(&inside, Decision::Approve).await.expect("in its subtree");
 
     let secrets = server.caller("secrets-approver").await;
-    let refused = secrets.decide(&outside, Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
+    let refused = secrets.decide(&outside, Decision::Approve).await;
+    assert_error(refused, Code::PermissionDenied, "NOT_AN_APPROVER");
     let secret = backend.require_pending_id("outside", "secret_write").await;
     secrets.decide(&secret, Decision::Approve).await.unwrap();
 }

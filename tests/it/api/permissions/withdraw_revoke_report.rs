@@ -43,7 +43,8 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
     server.caller("backend-2").await.withdraw(&unused).await.unwrap_err();
     let withdrawn = backend.withdraw(&unused).await.unwrap();
     assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
-    assert_eq!((&*withdrawn.closed_by, withdrawn.verdicts.len()), ("tokens:backend", 1));
+    assert_eq!(withdrawn.closed_by, "tokens:backend");
+    assert_eq!(withdrawn.verdicts.len(), 1);
     let mut stored = alice.get(&unused).await.unwrap();
     stored.reader_view = None;
     assert_eq!(stored, withdrawn);
@@ -52,8 +53,8 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
     assert_eq!(again.outcome(), Outcome::Pending);
     alice.approve(&id(&again)).await;
     assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Approved);
-    let used = backend.withdraw(&id(&again)).await.unwrap_err();
-    assert_eq!(refusal(&used), precondition("NOT_PENDING"));
+    let used = backend.withdraw(&id(&again)).await;
+    assert_error(used, Code::FailedPrecondition, "NOT_PENDING");
 }
 
 #[tokio::test]
@@ -78,9 +79,8 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
 async fn the_consumer_reports_one_result() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
     let held = backend.require_pending_id("w1", "secret_write").await;
-    let early =
-        backend.report(&held, proto::OperationResult::Failed, "the details").await.unwrap_err();
-    assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
+    let early = backend.report(&held, proto::OperationResult::Failed, "the details").await;
+    assert_error(early, Code::FailedPrecondition, "NOT_CONSUMED");
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
     let unspecified =
@@ -89,11 +89,11 @@ async fn the_consumer_reports_one_result() {
     for _ in 0..2 {
         let reported =
             backend.report(&held, proto::OperationResult::Failed, "the details").await.unwrap();
-        assert_eq!((reported.result(), reported.version), (proto::OperationResult::Failed, 4));
+        assert_eq!(reported.result(), proto::OperationResult::Failed);
+        assert_eq!(reported.version, 4);
     }
-    let other =
-        backend.report(&held, proto::OperationResult::Succeeded, "the details").await.unwrap_err();
-    assert_eq!(refusal(&other), precondition("RESULT_RECORDED"));
+    let other = backend.report(&held, proto::OperationResult::Succeeded, "the details").await;
+    let other = assert_error(other, Code::FailedPrecondition, "RESULT_RECORDED");
     assert_eq!(other.get_error_details().error_info().unwrap().metadata["result"], "FAILED");
 
     let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
@@ -117,14 +117,11 @@ async fn an_approver_settles_an_unknown_result_once() {
 
     backend.report(&held, proto::OperationResult::Unknown, "the details").await.unwrap();
     let settled = alice.report(&held, proto::OperationResult::Failed, "the details").await.unwrap();
-    assert_eq!(
-        (settled.state(), settled.result()),
-        (ApprovalState::Consumed, proto::OperationResult::Failed)
-    );
+    assert_eq!(settled.state(), ApprovalState::Consumed);
+    assert_eq!(settled.result(), proto::OperationResult::Failed);
 
-    let again =
-        backend.report(&held, proto::OperationResult::Succeeded, "the details").await.unwrap_err();
-    assert_eq!(refusal(&again), precondition("RESULT_RECORDED"));
+    let again = backend.report(&held, proto::OperationResult::Succeeded, "the details").await;
+    assert_error(again, Code::FailedPrecondition, "RESULT_RECORDED");
 
     let recorded = "SELECT count(*) FROM approval_authority.events
         WHERE type = 'RESULT_REPORTED' AND actor = 'tokens:alice' AND result = 'FAILED'";
@@ -144,10 +141,12 @@ async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() 
     };
 
     let first = backend.require_outcome(attempt("w1"), Outcome::Approved).await;
-    assert_eq!((first.outcome(), first.replayed), (Outcome::Approved, false));
+    assert_eq!(first.outcome(), Outcome::Approved);
+    assert!(!first.replayed);
 
     let again = backend.ask(attempt("w1")).await.expect("the same answer");
-    assert_eq!((again.outcome(), again.replayed), (Outcome::Approved, true));
+    assert_eq!(again.outcome(), Outcome::Approved);
+    assert!(again.replayed);
     assert_eq!(id(&again), held);
 
     let reused = backend.ask(attempt("w2")).await;

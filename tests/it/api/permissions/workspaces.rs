@@ -53,8 +53,8 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
         admin.put_workspace(id, parent).await.unwrap();
     }
     let asked = backend.require_pending_id("w1", "delete_workspace").await;
-    let refused = approver.decide(&asked, Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused).1, "APPROVAL_NOT_FOUND");
+    let refused = approver.decide(&asked, Decision::Approve).await;
+    assert_error(refused, Code::NotFound, "APPROVAL_NOT_FOUND");
     admin.put_workspace("w1", "branch").await.unwrap();
     approver.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
     admin.put_workspace("w1", "").await.unwrap();

@@ -54,7 +54,8 @@ async fn curl_asks_and_is_allowed_once() {
         curl(&server, REQUIRE, &arguments).await
     };
     let (status, held) = ask("--http1.1").await;
-    assert_eq!((status, &held["outcome"]), (200, &json!("OUTCOME_PENDING")), "{held}");
+    assert_eq!(status, 200, "{held}");
+    assert_eq!(held["outcome"], json!("OUTCOME_PENDING"), "{held}");
     let approval = held["approval"]["id"].as_str().unwrap();
     alice.approve(approval).await;
     assert_eq!(ask("--http2-prior-knowledge").await.1["outcome"], "OUTCOME_APPROVED");
@@ -142,7 +143,8 @@ async fn only_calls_reach_the_services() {
         ("/grpc.health.v1.Health/Check", &["-H", JSON, "-d", "{}"], 404, "unimplemented"),
     ] {
         let (found, body) = curl(&server, path, arguments).await;
-        assert_eq!((found, &body["code"]), (status, &json!(code)), "{path} {arguments:?}: {body}");
+        assert_eq!(found, status, "{path} {arguments:?}: {body}");
+        assert_eq!(body["code"], json!(code), "{path} {arguments:?}: {body}");
     }
 
     let pending = alice.listed().await;

@@ -118,11 +118,13 @@ async fn names_and_notices_need_permission_to_list_the_workspace() {
     let held = refund(&requester, ACME, "sam", 50).await.unwrap();
 
     let (title, own) = view(&requester, &held).await;
-    assert_eq!((&*title, &*own.workspace_display_name), ("Refund in w1", ""));
+    assert_eq!(title, "Refund in w1");
+    assert_eq!(own.workspace_display_name, "");
     assert_eq!(own.notices, []);
 
     let (title, full) = view(&lead, &held).await;
-    assert_eq!((&*title, &*full.workspace_display_name), ("Refund in w1 (Payments)", "Payments"));
+    assert_eq!(title, "Refund in w1 (Payments)");
+    assert_eq!(full.workspace_display_name, "Payments");
     assert!(full.notices[0].message.starts_with("This operation already ran at "));
     let listed =
         lead.list(ListApprovalsRequest { namespace: ACME.into(), ..Default::default() }).await;

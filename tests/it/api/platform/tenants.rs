@@ -4,9 +4,10 @@ use approval_client::proto::{self, ApprovalState, EventType, WatchApprovalsReque
 use approval_engine::auth::permissions::Rpc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
+use tonic::Code;
 
 use super::{ACME, GLOBEX, Platform, approve};
-use crate::{harness::refusal, watch};
+use crate::{harness::assert_error, watch};
 
 #[tokio::test]
 async fn each_group_grants_one_pair_of_tenant_and_subtree() {
@@ -69,7 +70,7 @@ async fn required_group_is_that_of_the_requests_own_tenant() {
     let lena = platform.user("lena", &groups).await;
     assert_eq!(approve(&lena, &held).await.unwrap().state(), ApprovalState::Pending);
     let luis = platform.user("luis", &groups).await;
-    assert_eq!(refusal(&approve(&luis, &held).await.unwrap_err()).1, "GROUP_REQUIRED");
+    assert_error(approve(&luis, &held).await, Code::FailedPrecondition, "GROUP_REQUIRED");
     let owner = platform.user("olivia", &[ACME]).await;
     assert_eq!(approve(&owner, &held).await.unwrap().state(), ApprovalState::Approved);
 }
@@ -186,8 +187,8 @@ async fn every_role_in_one_tenant_gives_no_call_in_another() {
     assert!(format!("{:?}", checked.unwrap()).contains("DeniedResponse"));
 
     let events = WatchApprovalsRequest { namespace: ACME.into(), ..Default::default() };
-    let refused = platform.user("mallory", &[GLOBEX]).await.watch(events).await.unwrap_err();
-    assert_eq!(refusal(&refused).1, "ROLE_MISSING");
+    let refused = platform.user("mallory", &[GLOBEX]).await.watch(events).await;
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
 
     let all = proto::ListApprovalsRequest { namespace: ACME.into(), ..Default::default() };
     let approvals = platform.backend.list(all).await.unwrap().approvals;

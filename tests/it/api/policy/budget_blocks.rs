@@ -1,6 +1,7 @@
 //! Budgets together with denials, revocations, stops, open requests and reloads.
 
 use approval_client::proto::{ApprovalState, BudgetExcessCause, Outcome, RequireApprovalRequest};
+use tonic::Code;
 
 use super::budgets::erase_and_cut;
 use crate::{
@@ -8,7 +9,7 @@ use crate::{
     documents::recipe,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, TestServer, refusal},
+    harness::{Caller, TestServer, assert_error},
     program::Person,
     requests::{for_person, with_key},
     samples::budgets::refund,
@@ -148,7 +149,8 @@ async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
     let stop_id = budget.stop_without_sweep().await;
     budget.backend.withdraw(&budget.pending).await.expect_err("the stop ends it");
     let ended = budget.alice.get(&budget.pending).await.unwrap();
-    assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Cancelled, "tokens:alice"));
+    assert_eq!(ended.state(), ApprovalState::Cancelled);
+    assert_eq!(ended.closed_by, "tokens:alice");
     budget.alice.resume(&stop_id).await.unwrap();
     budget.assert_blocked().await;
 }
@@ -192,7 +194,8 @@ async fn key_is_replayed_after_a_reload_has_removed_its_budget() {
     // Without and with a pending request for the same, which a lookup alone would join.
     for _ in 0..2 {
         let repeated = ask().await;
-        assert_eq!((repeated.outcome(), repeated.replayed), (Outcome::NotRequired, true));
+        assert_eq!(repeated.outcome(), Outcome::NotRequired);
+        assert!(repeated.replayed);
         budget.backend.require_pending(refund("w2", 5.0)).await;
     }
 }
@@ -218,7 +221,7 @@ async fn stop_ends_the_keys_of_budget_uses_after_the_clock_has_gone_back() {
     backend.ask(after.clone()).await.unwrap();
     alice.resume(&alice.stop("", "").await.unwrap()).await.unwrap();
     for retry in [before, after] {
-        assert_eq!(refusal(&backend.ask(retry).await.unwrap_err()).1, "STOPPED_AFTER_USE");
+        assert_error(backend.ask(retry).await, Code::FailedPrecondition, "STOPPED_AFTER_USE");
     }
 }
 

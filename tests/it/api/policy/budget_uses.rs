@@ -7,12 +7,13 @@ use approval_client::proto::{
 };
 use approval_display::record::context_json;
 use jiff::SignedDuration;
+use tonic::Code;
 
 use crate::{
     documents::recipe,
     edit::Edit,
     fixture::Fixture,
-    harness::refusal,
+    harness::assert_error,
     program::Person,
     requests::for_person,
     samples::orders::{REFUNDS, refund, start, use_budget, uses},
@@ -39,10 +40,11 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
     );
 
     let page = alice.list(ListApprovalsRequest::default()).await.unwrap();
-    assert_eq!((page.approvals.len(), page.budget_uses.len()), (1, 0));
-    assert_eq!(refusal(&alice.get(&used.id).await.unwrap_err()).1, "APPROVAL_NOT_FOUND");
+    assert_eq!(page.approvals.len(), 1);
+    assert_eq!(page.budget_uses.len(), 0);
+    assert_error(alice.get(&used.id).await, Code::NotFound, "APPROVAL_NOT_FOUND");
     let named = RequireApprovalRequest { approval_id: used.id.clone(), ..refund("w1", "A-17", 15) };
-    assert_eq!(refusal(&backend.ask(named).await.unwrap_err()).1, "APPROVAL_NOT_FOUND");
+    assert_error(backend.ask(named).await, Code::NotFound, "APPROVAL_NOT_FOUND");
 
     let person = Person::of("alice", server.address);
     for (filter, has_use, has_approval) in [
@@ -81,7 +83,8 @@ async fn requester_watches_its_own_uses_only() {
     let listed = uses(&server.caller("viewer").await).await.remove(0);
     assert_eq!(listed.title, "Refund order mine in w1");
     let Some(Message::Event(event)) = first else { panic!("{first:?}") };
-    assert_eq!((&event.actor, event.time), (&listed.requested_by, listed.use_time));
+    assert_eq!(&event.actor, &listed.requested_by);
+    assert_eq!(event.time, listed.use_time);
     assert_eq!(event.subject, Some(Subject::BudgetUse(listed)));
 }
 

@@ -9,13 +9,14 @@ use futures_util::future::join_all;
 use jiff::SignedDuration;
 use serde_json::json;
 use tokio::sync::Notify;
+use tonic::Code;
 
 use crate::{
     database::Database,
     documents::recipe,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, refusal, request_with},
+    harness::{Caller, assert_error, refusal, request_with},
     program::{Person, bare, run},
     requests::{for_person, in_namespace},
     samples::budgets::{refund, use_190},
@@ -93,7 +94,7 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     assert_eq!(outcome(&backend, 15.0).await, Outcome::Approved);
 
     let named = RequireApprovalRequest { approval_id: pending, ..refund("w1", 15.0) };
-    assert_eq!(refusal(&backend.ask(named).await.unwrap_err()).1, "NOT_APPROVED");
+    assert_error(backend.ask(named).await, Code::FailedPrecondition, "NOT_APPROVED");
 
     assert_eq!(database.count(USES).await, 11);
 }
@@ -122,7 +123,8 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     };
     for replayed in [false, true] {
         let reply = backend.require_outcome(keyed(5.0), Outcome::NotRequired).await;
-        assert_eq!((reply.outcome(), reply.replayed), (Outcome::NotRequired, replayed));
+        assert_eq!(reply.outcome(), Outcome::NotRequired);
+        assert_eq!(reply.replayed, replayed);
         // The key comes before this request for the same.
         let excess = ask().await.and_then(|held| held.budget_excess).expect("beyond the budget");
         assert_eq!(excess.cause(), BudgetExcessCause::Calls);
@@ -135,7 +137,7 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
 
     let stop_id = alice.stop("", "").await.unwrap();
     let other = server.caller("backend-2").await.ask(refund("w1", 1.0)).await;
-    assert_eq!(refusal(&other.unwrap_err()).1, "STOPPED");
+    assert_error(other, Code::FailedPrecondition, "STOPPED");
     alice.resume(&stop_id).await.unwrap();
     let in_effect =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";

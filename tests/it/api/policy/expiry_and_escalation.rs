@@ -7,11 +7,12 @@ use approval_core::{
     approval::{Decision as Verdict, State, gate::GateOutcome},
     error::Error,
 };
+use tonic::Code;
 
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{BINDINGS, Caller, refusal},
+    harness::{BINDINGS, Caller, assert_error},
     server::{ACTIONS, ServerBuilder},
     service::{Service, call},
     watch::events,
@@ -46,7 +47,8 @@ async fn approvals_expire_while_nobody_calls() {
 
     database.move_clock("61 minutes").await;
     let [first] = &events(&alice, of_type(EventType::Expired), 1).await[..] else { panic!("one") };
-    assert_eq!((&approval(first).id, approval(first).version), (&approved, 3));
+    assert_eq!(&approval(first).id, &approved);
+    assert_eq!(approval(first).version, 3);
     assert_eq!(first.actor, "");
     assert_eq!(alice.state(&pending).await, ApprovalState::Pending);
 
@@ -54,8 +56,8 @@ async fn approvals_expire_while_nobody_calls() {
     let lapsed = events(&alice, of_type(EventType::Expired), 2).await;
     assert_eq!(approval(&lapsed[1]).id, pending);
     assert_eq!(approval(&lapsed[1]).state(), ApprovalState::Expired);
-    let late = alice.decide(&pending, Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&late).1, "NOT_PENDING");
+    let late = alice.decide(&pending, Decision::Approve).await;
+    assert_error(late, Code::FailedPrecondition, "NOT_PENDING");
     assert_eq!(backend.require("w2", "delete_workspace").await.outcome(), Outcome::Pending);
 }
 
@@ -132,7 +134,8 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
     let before = asked.approval.unwrap();
     for (event, version) in recorded.iter().zip(2..) {
         let after = approval(event);
-        assert_eq!((&after.id, after.version), (&before.id, version));
+        assert_eq!(&after.id, &before.id);
+        assert_eq!(after.version, version);
         assert_eq!(after.state(), ApprovalState::Pending);
         assert_eq!(after.expire_time, before.expire_time, "no deadline moves");
         assert_eq!(event.actor, "");
@@ -166,7 +169,8 @@ async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
         assert!(recorded.iter().all(|event| event.workspace_id == "root"), "{recorded:?}");
     }
     let after = backend.get(&root).await.unwrap();
-    assert_eq!((after.state(), after.version), (ApprovalState::Pending, 3));
+    assert_eq!(after.state(), ApprovalState::Pending);
+    assert_eq!(after.version, 3);
 }
 
 #[tokio::test]

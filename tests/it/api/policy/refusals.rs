@@ -2,11 +2,12 @@
 
 use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
 use futures_util::future::join_all;
+use tonic::Code;
 
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, refusal, request},
+    harness::{Caller, assert_error, refusal, request},
     program::Person,
     requests::{for_person, with_key, with_wait},
     server::{policy_text, tokens_text},
@@ -48,8 +49,8 @@ async fn new_refusal_overrides_approvals_and_replays() {
     let named = RequireApprovalRequest { approval_id: unused.clone(), ..delete("w2") };
     let waiting = with_wait(20, delete("w3"));
     for call in [delete("w2"), named, delete("w3"), waiting, delete("w4")] {
-        let status = backend.ask(call).await.unwrap_err();
-        assert_eq!(refusal(&status).1, "REFUSED_BY_POLICY");
+        let status = backend.ask(call).await;
+        let status = assert_error(status, Code::FailedPrecondition, "REFUSED_BY_POLICY");
         assert_eq!(status.message(), "refused by the policy: only sandboxes");
     }
     assert_eq!(outcome(&backend, attempt).await, "REFUSED_AFTER_USE");

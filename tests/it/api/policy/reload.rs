@@ -101,7 +101,8 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
 async fn request_keeps_its_terms_under_a_milder_policy() {
     let Fixture { server: mut process, backend, alice, .. } = Fixture::spawn().await;
     let before = backend.require("w1", "secret_write").await.approval.unwrap();
-    assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
+    assert_eq!(before.approvals_required, 1);
+    assert_eq!(&before.policy_digest, &digest(&policy_text()));
 
     let rule = r#"
         [actions.secret_write]
@@ -114,7 +115,8 @@ async fn request_keeps_its_terms_under_a_milder_policy() {
 
     // A new request has the new terms.
     let after = backend.require("w2", "secret_write").await.approval.unwrap();
-    assert_eq!((after.approvals_required, after.policy_digest), (2, digest(&new)));
+    assert_eq!(after.approvals_required, 2);
+    assert_eq!(after.policy_digest, digest(&new));
     let lifetime = after.expire_time.unwrap().seconds - after.create_time.unwrap().seconds;
     assert!((299..=301).contains(&lifetime), "{lifetime} s");
 
@@ -152,7 +154,8 @@ async fn approvers_need_their_role_when_they_decide() {
     assert_eq!(decide(&carol).await, (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
     assert_eq!(decide(&alice).await, (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
     let pending = viewer.get(&id(&held)).await.unwrap();
-    assert_eq!((pending.state(), pending.version), (ApprovalState::Pending, 1));
+    assert_eq!(pending.state(), ApprovalState::Pending);
+    assert_eq!(pending.version, 1);
 
     // Alice is back.
     process.write("tokens.toml", &tokens_text());
@@ -209,7 +212,8 @@ async fn an_invalid_file_changes_nothing() {
     for (line, file) in log.iter().zip(["policy.toml", "tokens.toml"]) {
         assert!(line.contains(file) && line.contains("the file may be truncated"), "{line}");
     }
-    assert_eq!((log.len(), active_digest(&backend).await), (2, digest(&policy_text())));
+    assert_eq!(log.len(), 2);
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
     std::fs::remove_file(process.file("policy.toml")).unwrap();
     let log = process.reload_with_errors().await;
     assert!(log.iter().any(|line| line.contains("policy.toml: cannot be read")), "{log:#?}");

@@ -5,13 +5,14 @@ use approval_client::proto::{
     WatchStart, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
+use tonic::Code;
 
 use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
     documents::recipe,
     edit::Edit,
-    harness::{Caller, TestServer, id, refusal, request},
+    harness::{Caller, TestServer, assert_error, id, request},
     program::Person,
     samples::series::{
         HEADING, WARNING, approve_as_shown, deploy, execute, held, review_and_approve,
@@ -78,8 +79,8 @@ impl Series {
     }
 
     async fn assert_refused_as_stale(&self, shown: &Approval) {
-        let status = approve_as_shown(&self.bob, shown).await.unwrap_err();
-        assert_eq!(refusal(&status).1, "APPROVAL_STALE");
+        let status = approve_as_shown(&self.bob, shown).await;
+        assert_error(status, Code::Aborted, "APPROVAL_STALE");
     }
 }
 
@@ -106,7 +107,8 @@ async fn run_makes_all_other_open_requests_of_its_series_stale() {
     assert!(revoked.close_reason.contains("ask again"), "{revoked:?}");
     for id in [earlier, later] {
         let stale = series.get(&id).await;
-        assert_eq!((stale.state(), stale.stale_time()), (ApprovalState::Pending, ran.consume_time));
+        assert_eq!(stale.state(), ApprovalState::Pending);
+        assert_eq!(stale.stale_time(), ran.consume_time);
         assert_eq!(stale.last_run().unwrap().approval_id, ran.id);
     }
     for id in unaffected {
@@ -118,8 +120,8 @@ async fn run_makes_all_other_open_requests_of_its_series_stale() {
     // After a rollback that somebody wants, the operation starts afresh.
     series.run(41).await;
     assert_eq!(series.request(41).await.stale_time(), None);
-    let unnamed = backend.ask(request("prod", "deploy")).await.unwrap_err();
-    assert_eq!(refusal(&unnamed).1, "FIELD_INVALID");
+    let unnamed = backend.ask(request("prod", "deploy")).await;
+    assert_error(unnamed, Code::InvalidArgument, "FIELD_INVALID");
 }
 
 #[tokio::test]
@@ -256,7 +258,8 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
     let ran = series.run(42).await;
     erase_and_cut(&series.database, &ran.id, "3 days").await;
     let run = series.request(7).await.last_run().cloned().unwrap();
-    assert_eq!((run.time, &*run.title), (ran.consume_time, ""));
+    assert_eq!(run.time, ran.consume_time);
+    assert_eq!(run.title, "");
 }
 
 #[tokio::test]
@@ -307,7 +310,8 @@ async fn prompt_from_before_the_warning_cannot_approve() {
 
         terminal.types("y\n");
         let (code, screen) = terminal.ends().await;
-        assert_eq!((code, screen.contains(WARNING)), (Some(exit), !is_outdated), "{screen}");
+        assert_eq!(code, Some(exit), "{screen}");
+        assert_eq!(screen.contains(WARNING), !is_outdated, "{screen}");
     }
 }
 
@@ -352,7 +356,7 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
     series.server.reload(&with_series, &tokens_text()).await;
     series.run(42).await;
     let named = RequireApprovalRequest { approval_id: old.clone(), ..deploy("api", 41) };
-    assert_eq!(refusal(&series.backend.ask(named).await.unwrap_err()).1, "NOT_APPROVED");
+    assert_error(series.backend.ask(named).await, Code::FailedPrecondition, "NOT_APPROVED");
     assert!(series.request(41).await.stale_time().is_some());
     assert_eq!(series.get(&old).await.state(), ApprovalState::Revoked);
 }

@@ -75,7 +75,8 @@ async fn a_valid_policy_is_printed_as_a_table() {
     assert_snapshot!("check_valid_policy", printed);
     assert!(printed.contains(digest.as_str()), "{printed}");
     assert!(!printed.contains(['\u{1b}', '\u{202e}', '\u{200b}']), "{printed:?}");
-    assert_eq!((code, problems.as_str()), (Some(0), ""));
+    assert_eq!(code, Some(0));
+    assert_eq!(problems.as_str(), "");
 }
 
 #[tokio::test]
@@ -129,7 +130,8 @@ allow = true
 "#;
     let (code, printed, problems) = check_text(refunds).await;
     assert_snapshot!("check_missing_lower_limit", printed.lines().last().unwrap());
-    assert_eq!((code, problems.as_str()), (Some(0), ""));
+    assert_eq!(code, Some(0));
+    assert_eq!(problems.as_str(), "");
 
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
@@ -256,20 +258,25 @@ workspaces = ["*"]
 "#;
     let (code, printed, problems) = check_text(bad).await;
     assert_snapshot!("check_mistakes", problems);
-    assert_eq!((code, printed.as_str(), problems.lines().count()), (Some(1), "", 4));
+    assert_eq!(code, Some(1));
+    assert_eq!(printed.as_str(), "");
+    assert_eq!(problems.lines().count(), 4);
 
     let typo = "\"quorum\\u001b[2J\" = 2\n";
     let expected = "policy.toml: line 1: unknown field `quorum\\u{1b}[2J`, expected one of";
     let (code, printed, problems) = check_text(typo).await;
     assert!(problems.starts_with(expected), "{problems}");
-    assert_eq!((code, printed.as_str(), problems.lines().count()), (Some(1), "", 1));
+    assert_eq!(code, Some(1));
+    assert_eq!(printed.as_str(), "");
+    assert_eq!(problems.lines().count(), 1);
 }
 
 #[tokio::test]
 async fn other_files_are_refused() {
     let (code, printed, problems) = check_text("[defaults]\nmax_pending = \n").await;
     assert!(problems.starts_with("policy.toml: line 2: "), "{problems}");
-    assert_eq!((code, printed.as_str()), (Some(1), ""));
+    assert_eq!(code, Some(1));
+    assert_eq!(printed.as_str(), "");
 
     let (code, _, problems) = check_text(b"\xff\xfe").await;
     assert!(problems.starts_with("policy.toml: cannot be read: "), "{problems}");

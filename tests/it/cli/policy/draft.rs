@@ -140,7 +140,8 @@ async fn failure_prints_one_error_and_no_partial_draft() {
         (draft(&["--openapi", "a", "--header", "s3cret"]).await, "the form NAME: VALUE"),
         (draft(&["--mcp", "--", "true"]).await, "exited before it answered"),
     ] {
-        assert_eq!((failed.code, failed.out.as_str()), (Some(1), ""), "{failed:?}");
+        assert_eq!(failed.code, Some(1), "{failed:?}");
+        assert_eq!(failed.out.as_str(), "", "{failed:?}");
 
         let is_one_line = !failed.err.trim_end().contains(char::is_control);
         assert!(

@@ -74,7 +74,8 @@ async fn closed_stderr_ends_the_wait() {
         runner.stderr = None;
 
         let ran = finish(runner).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""));
+        assert_eq!(ran.code, Some(1));
+        assert_eq!(ran.out.as_str(), "");
         assert_eq!(alice.newest().await.state(), ApprovalState::Pending);
     }
 }
@@ -107,7 +108,8 @@ async fn cancellation_during_or_before_the_first_call_prevents_the_start() {
         for cancelled in ["during the call", "before the call"] {
             let stderr = OwnedFd::from(stderr.try_clone().unwrap());
             let ran = finish(spawn(launch(RUNNER, fake.address, arguments), stderr)).await;
-            assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{arguments:?} {cancelled}");
+            assert_eq!(ran.code, Some(1), "{arguments:?} {cancelled}");
+            assert_eq!(ran.out.as_str(), "", "{arguments:?} {cancelled}");
             assert_eq!(fake.keys().len(), 1, "{arguments:?} {cancelled}");
         }
     }

@@ -114,6 +114,7 @@ async fn renaming_the_directory_during_the_wait_prevents_the_start() {
     alice.approve(&alice.newest().await.id).await;
 
     let ran = job.await.unwrap();
-    assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{ran:?}");
+    assert_eq!(ran.code, Some(1), "{ran:?}");
+    assert_eq!(ran.out.as_str(), "", "{ran:?}");
     assert!(ran.err.contains("directory was moved"), "{ran:?}");
 }

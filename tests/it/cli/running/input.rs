@@ -63,7 +63,8 @@ async fn waiting_bytes_are_refused_and_stay_unread() {
 
     for input in inputs.iter().chain([&File::open("/dev/zero").unwrap()]) {
         let ran = run_with(job(fake.address, GATED, &["echo"]), input.try_clone().unwrap()).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{input:?}: {ran:?}");
+        assert_eq!(ran.code, Some(2), "{input:?}: {ran:?}");
+        assert_eq!(ran.out.as_str(), "", "{input:?}: {ran:?}");
         for advice in ["--stdin", "</dev/null", "stored and shown", "printenv"] {
             assert!(ran.err.contains(advice), "{ran:?}");
         }
@@ -86,7 +87,8 @@ async fn process_substitution_is_refused() {
         let launcher = ["setsid", "bash", "-c", &script, "script"];
         let command = job_under(&launcher, fake.address, GATED, &["cat"]);
         let ran = run_with(command, Stdio::null()).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{ran:?}");
+        assert_eq!(ran.code, Some(2), "{ran:?}");
+        assert_eq!(ran.out.as_str(), "", "{ran:?}");
         assert!(ran.err.contains("--stdin"), "{ran:?}");
     }
     assert!(fake.keys().is_empty());
@@ -115,7 +117,8 @@ async fn ended_input_becomes_dev_null() {
     let argv = ["sh", "-c", "cat && readlink /proc/self/fd/0"];
     for input in [closed(pipe("")), closed(socket("")), read_file] {
         let ran = run_with(job(server.address, UNGATED, &argv), input).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(0), "/dev/null\n"), "{ran:?}");
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+        assert_eq!(ran.out.as_str(), "/dev/null\n", "{ran:?}");
     }
 }
 
@@ -168,7 +171,8 @@ async fn data_that_another_reader_takes_still_makes_the_result_unknown() {
     let (reader, _writer) = pipe("");
     let script = "echo late >/proc/$PPID/fd/0; timeout 50 cat; read line </proc/$PPID/fd/0";
     let ran = run_with(job(server.address, UNGATED, &["sh", "-c", script]), reader).await;
-    assert_eq!((ran.code, ran.out.as_str()), (Some(9), ""), "{ran:?}");
+    assert_eq!(ran.code, Some(9), "{ran:?}");
+    assert_eq!(ran.out.as_str(), "", "{ran:?}");
 }
 
 #[tokio::test]
@@ -208,7 +212,8 @@ async fn bytes_that_arrive_during_the_wait_prevent_the_start() {
     alice.approve(&alice.newest().await.id).await;
 
     let ran = job.await.unwrap();
-    assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{ran:?}");
+    assert_eq!(ran.code, Some(1), "{ran:?}");
+    assert_eq!(ran.out.as_str(), "", "{ran:?}");
     assert!(ran.err.contains("did not run") && ran.err.contains("--stdin"), "{ran:?}");
     assert_eq!(alice.newest().await.result(), OperationResult::Failed);
 }
@@ -228,7 +233,8 @@ async fn approval_covers_the_exact_input() {
     assert_eq!(run_with(migrate(), file(migration.trim_end())).await.code, Some(3));
     assert_eq!(run_with(migrate(), Stdio::null()).await.code, Some(3));
     let ran = run_with(migrate(), file(migration)).await;
-    assert_eq!((ran.code, ran.out.as_str()), (Some(0), migration), "{ran:?}");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(ran.out.as_str(), migration, "{ran:?}");
 }
 
 #[tokio::test]

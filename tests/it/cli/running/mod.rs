@@ -63,7 +63,8 @@ fn sent_context(approval: &Approval) -> Value {
 async fn assert_exit(server: SocketAddr, options: &[&str], code: i32) -> String {
     let ran = run(job(server, options, &["echo", "ran"])).await;
     let out = if code == 0 { "ran\n" } else { "" };
-    assert_eq!((ran.code, ran.out.as_str()), (Some(code), out), "{options:?}: {ran:?}");
+    assert_eq!(ran.code, Some(code), "{options:?}: {ran:?}");
+    assert_eq!(ran.out.as_str(), out, "{options:?}: {ran:?}");
     ran.err
 }
 
@@ -75,13 +76,15 @@ async fn approval_runs_the_exact_arguments_once() {
     let argv = ["printf", "[%s]", "$HOME; *", "", "--help", "--", "DB_PASSWORD=hunter22"];
     let check = async |argv: &[&str], code: i32, out: &str| {
         let ran = run(job(server.address, &options, argv)).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(code), out), "{ran:?}");
+        assert_eq!(ran.code, Some(code), "{ran:?}");
+        assert_eq!(ran.out.as_str(), out, "{ran:?}");
     };
 
     check(&argv, 3, "").await;
     let request = alice.newest().await;
     assert_eq!(sent_context(&request), json!({ "argv": argv, "build": 7, "cwd": "/" }));
-    assert_eq!((request.reason.as_str(), request.on_behalf_of.as_str()), ("unused", "sam"));
+    assert_eq!(request.reason.as_str(), "unused");
+    assert_eq!(request.on_behalf_of.as_str(), "sam");
 
     alice.approve(&request.id).await;
     check(&argv[..3], 3, "").await;
@@ -111,7 +114,8 @@ async fn exit_code_and_result_say_how_the_command_ended() {
         job.shows("waiting: ").await;
         alice.approve(&alice.newest().await.id).await;
         let (code, screen) = job.ends().await;
-        assert_eq!((code, alice.newest().await.result()), (Some(expected), result), "{screen}");
+        assert_eq!(code, Some(expected), "{screen}");
+        assert_eq!(alice.newest().await.result(), result, "{screen}");
         assert_eq!(screen.contains(message), expected != 0, "{screen}");
 
         let approval = alice.get(&alice.newest().await.id).await.unwrap();
@@ -199,7 +203,8 @@ async fn usage_errors_are_found_before_anybody_is_asked() {
         (with_option("--help"), "nothing was requested"),
     ] {
         let ran = run(command).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{message}: {ran:?}");
+        assert_eq!(ran.code, Some(2), "{message}: {ran:?}");
+        assert_eq!(ran.out.as_str(), "", "{message}: {ran:?}");
         assert!(ran.err.contains(message), "{message}: {ran:?}");
     }
 
@@ -215,7 +220,8 @@ async fn command_gets_the_streams_and_the_environment_but_not_the_token() {
     let mut command = job(server.address, UNGATED, &["sh", "-c", script]);
     command.env("KEPT", "kept").env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
     let ran = run(command).await;
-    assert_eq!((ran.code, ran.out.as_str()), (Some(0), "out\n"), "{ran:?}");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(ran.out.as_str(), "out\n", "{ran:?}");
     assert_eq!(ran.err, "allowed: no approval is required\nsh kept\n");
 }
 
@@ -289,7 +295,8 @@ async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
 
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
-    assert_eq!((code, screen.matches("interrupted").count()), (None, 1), "{screen}");
+    assert_eq!(code, None, "{screen}");
+    assert_eq!(screen.matches("interrupted").count(), 1, "{screen}");
 }
 
 #[tokio::test]
@@ -327,7 +334,8 @@ async fn cancelled_command_has_an_unknown_result_even_after_exit_code_0() {
 
         job.signal(signal);
         let (code, screen) = job.ends().await;
-        assert_eq!((code, alice.newest().await.result()), (Some(expected), result), "{screen}");
+        assert_eq!(code, Some(expected), "{screen}");
+        assert_eq!(alice.newest().await.result(), result, "{screen}");
     }
 }
 

@@ -174,7 +174,8 @@ async fn response_has_a_reason_only_if_a_person_or_an_agent_wrote_it() {
         let error = held(gate.require(operation(&case).reason("unused")).await);
         let response = layer::response::<String>(&error);
         let header = response.headers().get("retry-after").map(|value| value.to_str().unwrap());
-        assert_eq!((response.status().as_u16(), header), (status, retry_after.as_deref()));
+        assert_eq!(response.status().as_u16(), status);
+        assert_eq!(header, retry_after.as_deref());
         let body: Map<String, Value> = serde_json::from_str(response.body()).unwrap();
         for (name, value) in expected.iter_mut().filter(|(_, value)| value.is_null()) {
             value.clone_from(&body[name]);
@@ -222,7 +223,8 @@ async fn fake_has_what_a_page_shows() {
         admin.put_workspace(workspace.display_name(&page.display_name)).await.unwrap();
         let operation = Operation::new(&page.workspace_id, &page.action, User::nobody());
         let requested = backend.prepare_approval(&operation).await.unwrap().approval.unwrap();
-        assert_eq!((&requested.title, &requested.reader_view), (&page.title, &None));
+        assert_eq!(&requested.title, &page.title);
+        assert_eq!(&requested.reader_view, &None);
 
         let mut listing = approver.list_approvals(ListApprovalsRequest::default());
         let listed = listing.try_next().await.unwrap().unwrap();

@@ -186,5 +186,6 @@ async fn readme_example_runs_unmodified() {
     };
     assert_eq!(run().await, 0);
     alice.approve(&alice.listed().await[0].id).await;
-    assert_eq!((run().await, run().await), (1, 1));
+    assert_eq!(run().await, 1);
+    assert_eq!(run().await, 1);
 }

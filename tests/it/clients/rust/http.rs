@@ -110,7 +110,8 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
     assert_eq!(list(&url).await, "w2\n");
     for unclear in ["%FF", "%00", &"x".repeat(513)] {
         let (status, body) = delete(&format!("{url}/workspaces/{unclear}")).await;
-        assert_eq!((status, &body["status"]), (StatusCode::BAD_REQUEST, &"invalid".into()));
+        assert_eq!(status, StatusCode::BAD_REQUEST);
+        assert_eq!(body["status"], "invalid");
     }
 
     let (_, body) = delete(&format!("{url}/workspaces/w2")).await;
@@ -121,11 +122,13 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
     let seconds: u64 = denied.headers()["retry-after"].to_str().unwrap().parse().unwrap();
     assert!((600..=900).contains(&seconds), "{seconds}");
     let denied: Value = serde_json::from_str(&denied.text().await.unwrap()).unwrap();
-    assert_eq!((&denied["status"], &denied["reason"]), (&"denied".into(), &"as discussed".into()));
+    assert_eq!(denied["status"], "denied");
+    assert_eq!(denied["reason"], "as discussed");
 
     server.child.kill().await.unwrap();
     let (status, body) = delete(&format!("{url}/workspaces/w2")).await;
-    assert_eq!((status, &body["status"]), (StatusCode::SERVICE_UNAVAILABLE, &"unavailable".into()));
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(body["status"], "unavailable");
     assert_eq!(list(&url).await, "w2\n", "what is not gated needs no authority");
 }
 

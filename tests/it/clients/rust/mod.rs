@@ -84,7 +84,8 @@ async fn an_approval_permits_one_operation_and_records_its_result() {
     let id = pending(gate.require(asked()).await);
     assert_eq!(pending(gate.require(asked()).await), id, "asking again joins it");
     let shown = alice.approve(&id).await;
-    assert_eq!((shown.on_behalf_of.as_str(), shown.reason.as_str()), ("sam", "spring cleaning"));
+    assert_eq!(shown.on_behalf_of.as_str(), "sam");
+    assert_eq!(shown.reason.as_str(), "spring cleaning");
 
     let other = gate.require(asked().context(serde_json::json!({"n": [1, 2.5]}))).await;
     assert_ne!(pending(other), id, "another context is another operation");

@@ -47,7 +47,8 @@ async fn the_gate_stays_with_a_server_until_it_fails() {
         let_through(gate.require(operation("w1")).await);
         assert_eq!(one.keys(), two.keys(), "it is one attempt");
         let_through(gate.require(operation("w2")).await);
-        assert_eq!((one.keys().len(), two.keys().len()), (1, 2), "the one that answers is asked");
+        assert_eq!(one.keys().len(), 1, "the one that answers is asked");
+        assert_eq!(two.keys().len(), 2, "the one that answers is asked");
     }
 }
 

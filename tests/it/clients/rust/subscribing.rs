@@ -51,7 +51,8 @@ async fn subscription_survives_a_server_shutdown() {
     let mut subscription = gate.subscribe(from(WatchStart::Pending));
     let (message, cursor) = subscription.next().await.unwrap();
     let Message::PendingApproval(approval) = message else { panic!("{message:?}") };
-    assert_eq!((approval.id, cursor.as_str()), (pending, ""));
+    assert_eq!(approval.id, pending);
+    assert_eq!(cursor.as_str(), "");
     let (message, cursor) = subscription.next().await.unwrap();
     let Message::Bookmark(mark) = message else { panic!("{message:?}") };
     assert!(mark.pending_complete && !cursor.is_empty());
@@ -65,7 +66,8 @@ async fn subscription_survives_a_server_shutdown() {
         }
         for _ in 0..2 {
             let (event, cursor) = event(&mut subscription).await;
-            assert_eq!((event.revision, event.r#type()), (revision + 1, EventType::Requested));
+            assert_eq!(event.revision, revision + 1);
+            assert_eq!(event.r#type(), EventType::Requested);
             revision = event.revision;
             cursors.push(cursor);
         }
@@ -78,7 +80,8 @@ async fn subscription_survives_a_server_shutdown() {
     }
     // A new subscription resumes from the stored cursor.
     let (event, cursor) = event(&mut gate.subscribe(after(&cursors[3]))).await;
-    assert_eq!((event.revision, &cursor), (revision - 2, &cursors[4]));
+    assert_eq!(event.revision, revision - 2);
+    assert_eq!(&cursor, &cursors[4]);
 }
 
 #[tokio::test]
@@ -178,5 +181,6 @@ async fn a_restarted_snapshot_is_marked() {
             other => panic!("{other:?}"),
         }
     }
-    assert_eq!((anew.len(), anew.contains(&first.id)), (99, false));
+    assert_eq!(anew.len(), 99);
+    assert!(!anew.contains(&first.id));
 }

@@ -103,7 +103,8 @@ async fn forged_cancelled_and_expired_invitations_register_nothing() {
     site.process.signal(nix::sys::signal::Signal::SIGHUP);
     site.process.logs("reloaded the policy").await;
     register(&site, &invitation).await.assert_refused("gives passkeys:maria no role");
-    assert_eq!((site.count(REGISTERED).await, site.count("sessions").await), (0, 0));
+    assert_eq!(site.count(REGISTERED).await, 0);
+    assert_eq!(site.count("sessions").await, 0);
 }
 
 #[tokio::test]

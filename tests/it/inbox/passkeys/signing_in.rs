@@ -99,11 +99,13 @@ async fn invalid_responses_do_not_sign_in_and_write_nothing() {
     let newer = signed_login(&site, &mut phone).await;
     let mixed = vec![newer[0].clone(), signed[1].clone()];
     site.post("/login", "", &mixed).await.assert_refused("was for something else");
-    assert_eq!((site.count("used_challenges").await, site.count("sessions").await), (0, 1));
+    assert_eq!(site.count("used_challenges").await, 0);
+    assert_eq!(site.count("sessions").await, 1);
 
     assert!(site.post("/login", "", &newer).await.cookie.is_some());
     site.post("/login", "", &signed).await.assert_refused("may have been copied");
-    assert_eq!((site.count("used_challenges").await, site.count("sessions").await), (1, 2));
+    assert_eq!(site.count("used_challenges").await, 1);
+    assert_eq!(site.count("sessions").await, 2);
 }
 
 #[tokio::test]

@@ -359,7 +359,8 @@ actions = ["*"]
     let answer = site.ask(for_bob).await;
     let why = "2 must approve, but the policy names only 1 person who can; the workspace is not \
         registered, so it inherits no approvers";
-    assert_eq!((answer.outcome(), answer.blocked_reason.as_str()), (Outcome::Pending, why));
+    assert_eq!(answer.outcome(), Outcome::Pending);
+    assert_eq!(answer.blocked_reason.as_str(), why);
     let message = phone.next().await.json();
     let text = message["text"].as_str().unwrap();
     assert!(text.contains(&format!("`This cannot be approved: {why}.`\n")), "{text}");

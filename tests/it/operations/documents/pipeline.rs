@@ -108,7 +108,8 @@ async fn rerun_uses_a_late_approval_and_then_skips_the_empty_plan() {
     pipeline.exits_with(0).await;
     assert_eq!(pipeline.newest().await.result(), OperationResult::Succeeded);
     pipeline.exits_with(0).await;
-    assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (1, 1));
+    assert_eq!(pipeline.requests().await.len(), 1);
+    assert_eq!(pipeline.provisioner_runs(), 1);
 
     pipeline.configure(&CONFIGURATION.must_replace("hunter22", "hunter23"));
     pipeline.exits_with(3).await;
@@ -129,7 +130,8 @@ async fn denial_covers_a_rerun_but_not_a_changed_provisioner() {
     pipeline.exits_with(5).await;
     pipeline.configure(&CONFIGURATION.must_replace("echo applied", "echo changed"));
     pipeline.exits_with(3).await;
-    assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (2, 0));
+    assert_eq!(pipeline.requests().await.len(), 2);
+    assert_eq!(pipeline.provisioner_runs(), 0);
 }
 
 #[tokio::test]
@@ -212,7 +214,8 @@ async fn failed_show_ends_the_job_before_anybody_is_asked() {
         let ran = run(job).await;
         assert_eq!(ran.code, Some(42), "{failing}: {ran:?}");
     }
-    assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (0, 0));
+    assert_eq!(pipeline.requests().await.len(), 0);
+    assert_eq!(pipeline.provisioner_runs(), 0);
 }
 
 #[tokio::test]

@@ -94,7 +94,8 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
     let export = ["list", "--since", "2000-01-01", "--output", "csv"];
     let csv = Person::of("alice", server.address).runs(&export).await.out;
     let row = rows(&csv).pop().unwrap();
-    assert_eq!((&*row["outcome"], &row["stop_id"]), ("cancelled", &stop_id));
+    assert_eq!(row["outcome"], "cancelled");
+    assert_eq!(&row["stop_id"], &stop_id);
     assert!(!format!("{event}{csv}").contains("a drill"), "{event}\n{csv}");
 }
 

@@ -384,5 +384,6 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
     let page = alice.list(list).await.unwrap();
 
     let listed: Vec<String> = page.approvals.into_iter().map(|approval| approval.id).collect();
-    assert_eq!((listed, page.next_page_token), (vec![pending], String::new()));
+    assert_eq!(listed, vec![pending]);
+    assert_eq!(page.next_page_token, String::new());
 }

@@ -350,8 +350,10 @@ async fn a_new_token_never_replaces_a_token_file() {
     };
     let first = new().await;
     let second = new().await;
-    assert_eq!((first.status.code(), first.stderr.len()), (Some(0), 0), "{first:?}");
-    assert_eq!((second.status.code(), second.stdout.len()), (Some(1), 0), "{second:?}");
+    assert_eq!(first.status.code(), Some(0), "{first:?}");
+    assert_eq!(first.stderr.len(), 0, "{first:?}");
+    assert_eq!(second.status.code(), Some(1), "{second:?}");
+    assert_eq!(second.stdout.len(), 0, "{second:?}");
     let tokens = Tokens::parse(&String::from_utf8_lossy(&first.stdout)).unwrap();
     let hash = TokenHash::of(std::fs::read_to_string(&file).unwrap().trim_end()).unwrap();
     assert!(tokens.holder(&hash, jiff::Timestamp::now()).is_ok());

@@ -124,7 +124,8 @@ async fn migration_through_a_pooler_leaves_no_lock_and_no_setting() {
     let leftovers = "SELECT current_setting('lock_timeout'),
         (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid())";
     let row = connect(&url).await.query_one(leftovers, &[]).await.unwrap();
-    assert_eq!((row.get(0), row.get(1)), ("0", 0_i64));
+    assert_eq!(row.get::<_, &str>(0), "0");
+    assert_eq!(row.get::<_, i64>(1), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

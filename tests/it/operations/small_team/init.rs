@@ -48,7 +48,8 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
 
     let checked =
         installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
-    assert_eq!((checked.code, checked.err.as_str()), (Some(0), ""));
+    assert_eq!(checked.code, Some(0));
+    assert_eq!(checked.err.as_str(), "");
 }
 
 #[tokio::test]

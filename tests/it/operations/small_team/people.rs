@@ -109,7 +109,8 @@ async fn person_add_changes_nothing_if_a_file_is_edited_meanwhile() {
     let add = run(with_admin(&installation, unused_address(), &["person", "add", "carol"]));
     let (added, edited) = tokio::join!(add, edit);
     assert!(added.code == Some(1) && added.err.contains("changed meanwhile"), "{added:?}");
-    assert_eq!((contents(), removals()), (edited, earlier_removals));
+    assert_eq!(contents(), edited);
+    assert_eq!(removals(), earlier_removals);
 }
 
 fn request_for(person: &str, action: &str) -> RequireApprovalRequest {
@@ -302,7 +303,8 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     let viewer = installation.caller(address, "viewer").await;
     let tests = viewer.listed().await;
     let [test] = &tests[..] else { panic!("{tests:?}") };
-    assert_eq!((test.on_behalf_of.as_str(), test.state()), ("alice", ApprovalState::Withdrawn));
+    assert_eq!(test.on_behalf_of.as_str(), "alice");
+    assert_eq!(test.state(), ApprovalState::Withdrawn);
 
     // Bob's token does not work in Alice's workspace, so hers stays.
     let mut terminal = connect(home.path(), address);
@@ -311,7 +313,8 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     assert_eq!(terminal.ends().await.0, Some(5));
     let state = home.path().join(".local/state/approval-authority");
     let stored = state.join(format!("agent-127.0.0.1_{}.token", address.port()));
-    assert_eq!((fs::read_to_string(&stored).unwrap(), mode(&stored)), (token, 0o600));
+    assert_eq!(fs::read_to_string(&stored).unwrap(), token);
+    assert_eq!(mode(&stored), 0o600);
     assert!(!stored.with_extension("unchecked").exists());
 }
 

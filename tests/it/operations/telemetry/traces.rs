@@ -113,7 +113,8 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     let calls = of_trace(&spans, &trace(1), &name);
     let [call] = &calls[..] else { panic!("{spans:#?}") };
     assert_eq!(hex(&call.parent_span_id), CALLERS_SPAN);
-    assert_eq!((call.kind(), call.trace_state.as_str()), (SpanKind::Server, "vendor=1"));
+    assert_eq!(call.kind(), SpanKind::Server);
+    assert_eq!(call.trace_state.as_str(), "vendor=1");
     let rpc_attributes = ["rpc.system", "rpc.service", "rpc.method", "rpc.grpc.status_code"]
         .map(|key| attribute(&call.attributes, key).unwrap_or_default());
     assert_eq!(rpc_attributes, ["grpc", SERVICE, "RequireApproval", "0"]);
@@ -258,7 +259,8 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     let spans = collector.spans();
     for name in [&format!("{SERVICE}/RequireApproval"), "executor.commit"] {
         let status = of_trace(&spans, &trace(1), name)[0].status.clone().unwrap();
-        assert_eq!((status.code(), status.message.as_str()), (StatusCode::Error, ""), "{name}");
+        assert_eq!(status.code(), StatusCode::Error, "{name}");
+        assert_eq!(status.message.as_str(), "", "{name}");
     }
 }
 

@@ -53,7 +53,8 @@ async fn gated_request_with_an_incomplete_body_is_refused() {
     let api = FrontedApi::with(&partial, 0).await;
     assert_eq!(api.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.outcome(), HELD);
     let partial = api.envoy.send("DELETE /workspaces/w1", &[], "0123456789x").await;
-    assert_eq!((partial.status, &partial.json()["approval_status"]), (413, &json!("incomplete")));
+    assert_eq!(partial.status, 413);
+    assert_eq!(partial.json()["approval_status"], json!("incomplete"));
 
     let body = "with_request_body: { max_request_bytes: 262144, allow_partial_message: true, pack_as_bytes: true }";
     let without = Envoy::with(api.server.address, api.backend.address, &[(body, "")]).await;
@@ -113,7 +114,8 @@ async fn a_grpc_call_gets_a_grpc_status() {
     assert_eq!(held.code(), Code::FailedPrecondition, "{held:?}");
     assert!(held.message().contains("needs an approval"), "{held:?}");
     let about = held.get_details_error_info().unwrap();
-    assert_eq!((&*about.reason, &*about.domain), ("PENDING_APPROVAL", "approvals.v1"));
+    assert_eq!(about.reason, "PENDING_APPROVAL");
+    assert_eq!(about.domain, "approvals.v1");
     assert!(held.get_details_retry_info().is_some());
     assert_eq!(call("/shop.v1.Orders/Create").await.code(), Code::PermissionDenied);
     assert_eq!(api.backend.lines(), [] as [&str; 0]);

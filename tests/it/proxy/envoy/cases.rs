@@ -84,10 +84,8 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     }
 
     let over = refund("amount=0.01").await.json();
-    assert_eq!(
-        (&over["approval_status"], over.get("unnamed_values")),
-        (&json!("pending_approval"), None)
-    );
+    assert_eq!(over["approval_status"], json!("pending_approval"));
+    assert_eq!(over.get("unnamed_values"), None);
 
     assert_eq!(backend.executed().len(), 3);
 }

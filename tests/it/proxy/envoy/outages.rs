@@ -176,7 +176,8 @@ async fn without_the_database_only_ungated_requests_pass() {
     cluster.stop();
     assert_eq!(envoy.send("GET /workspaces/w1", &[], "").await.status, 200);
     let refused = envoy.delete("w1").await;
-    assert_eq!((refused.status, &refused.json()["approval_status"]), (503, &"unavailable".into()));
+    assert_eq!(refused.status, 503);
+    assert_eq!(refused.json()["approval_status"], "unavailable");
     assert_eq!(backend.lines(), ["GET /workspaces/w1"]);
 }
 

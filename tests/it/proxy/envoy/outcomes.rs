@@ -39,7 +39,8 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
     api.alice.approve(&held.id()).await;
     let forged = [("x-approval-id", "forged"), ("X-Approval-Id", "too")];
     let passed = api.envoy.send("DELETE /workspaces/w1", &forged, "").await;
-    assert_eq!((passed.status, passed.body.as_str()), (200, "done"));
+    assert_eq!(passed.status, 200);
+    assert_eq!(passed.body.as_str(), "done");
     let executed = api.backend.executed();
     assert_eq!(executed.len(), 1);
     assert_eq!(executed[0].approvals, [held.id()]);
@@ -68,7 +69,8 @@ async fn other_requests_pass_without_a_forged_approval(front: Front) {
     let passed = api.envoy.send("GET /workspaces/w1", &[("x-approval-id", "forged")], "").await;
     assert_eq!(passed.status, 200);
     let executed = api.backend.executed();
-    assert_eq!((executed.len(), executed[0].approvals.len()), (1, 0), "{executed:?}");
+    assert_eq!(executed.len(), 1, "{executed:?}");
+    assert_eq!(executed[0].approvals.len(), 0, "{executed:?}");
 }
 
 #[tokio::test]
@@ -80,10 +82,8 @@ async fn a_denied_request_gets_the_approvers_reason() {
     let denied = api.envoy.delete("w1").await;
     assert_eq!(denied.status, 403);
     let answer = denied.json();
-    assert_eq!(
-        (&answer["approval_status"], &answer["reason"]),
-        (&json!("denied"), &json!("as discussed"))
-    );
+    assert_eq!(answer["approval_status"], json!("denied"));
+    assert_eq!(answer["reason"], json!("as discussed"));
     let wait = denied.headers.split("retry-after: ").nth(1).and_then(|rest| rest.lines().next());
     let wait: u64 = wait.and_then(|wait| wait.parse().ok()).unwrap();
     assert!((800..=900).contains(&wait), "{wait}");
@@ -164,10 +164,8 @@ async fn approval_does_not_match_another_header(front: Front) {
     let unreadable = send(&[("Stripe-Account", "caf\u{e9}")]).await;
     assert_eq!(unreadable.status, 400, "a byte that is not UTF-8: {unreadable:?}");
     let other = send(&[("Stripe-Account", "b")]).await;
-    assert_eq!(
-        (&*other.outcome(), &other.json()["other_headers"]),
-        (HELD, &json!(["stripe-account"]))
-    );
+    assert_eq!(&*other.outcome(), HELD);
+    assert_eq!(other.json()["other_headers"], json!(["stripe-account"]));
     assert_eq!(send(&[]).await.outcome(), HELD);
     assert_eq!(send(&[("Stripe-Account", "a"), ("Traceparent", "2")]).await.status, 200);
     assert_eq!(api.backend.lines(), ["DELETE /workspaces/w1"]);
@@ -232,10 +230,8 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
     let assert_repeated = async || {
         for request in requests {
             let answer = send(request).await;
-            assert_eq!(
-                (answer.status, &answer.json()["approval_status"]),
-                (409, &json!("repeated"))
-            );
+            assert_eq!(answer.status, 409);
+            assert_eq!(answer.json()["approval_status"], json!("repeated"));
         }
     };
     let stop_id = api.alice.stop("", "").await.unwrap();
@@ -252,7 +248,8 @@ async fn approval_for_one_header_with_a_comma_does_not_pass_two_headers(front: F
         async |headers: &[(&str, &str)]| api.envoy.send("DELETE /workspaces/w1", headers, "").await;
     api.alice.approve(&send(&[("X-Only", "a,b")]).await.id()).await;
     let two = send(&[("X-Only", "a"), ("X-Only", "b")]).await;
-    assert_eq!((&*two.outcome(), &two.json()["other_headers"]), (HELD, &json!(["x-only"])));
+    assert_eq!(&*two.outcome(), HELD);
+    assert_eq!(two.json()["other_headers"], json!(["x-only"]));
     assert_eq!(send(&[("X-Only", "a,b")]).await.status, 200);
 }
 
@@ -284,7 +281,8 @@ async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
         .unwrap();
     let repeated = send("w1", "a").await;
     assert_eq!(repeated["message"], message("an earlier", "It succeeded"));
-    assert_eq!((&repeated["approval_id"], &repeated["result"]), (&json!(id), &json!("succeeded")));
+    assert_eq!(repeated["approval_id"], json!(id));
+    assert_eq!(repeated["result"], json!("succeeded"));
     assert_eq!(send("w2", "a").await["message"], message("a different", "It succeeded"));
 
     api.alice.stop("", "").await.unwrap();

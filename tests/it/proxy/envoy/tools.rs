@@ -142,7 +142,8 @@ async fn a_call_without_a_client_gets_json_rpc(front: Front) {
         let held = api.envoy.send(&format!("POST {path}"), &[], &call.to_string()).await;
         assert_eq!(held.status, 200, "{held:?}");
         let held = held.json();
-        assert_eq!((&held["id"], &held["result"]["isError"]), (&json!("a-1"), &Value::Bool(true)));
+        assert_eq!(held["id"], json!("a-1"));
+        assert_eq!(&held["result"]["isError"], &Value::Bool(true));
     }
     let batch = json!([call]).to_string();
     for body in ["", "{}", "[]", "{\"jsonrpc\":\"2.0\",\"id\":1,\"id\":2}", &batch] {

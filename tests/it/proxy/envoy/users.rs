@@ -114,7 +114,8 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
     assert_eq!(delete(&sam).await.status, 200);
 
     let nobody = envoy.delete("w1").await;
-    assert_eq!((nobody.status, &nobody.json()["approval_status"]), (403, &json!("refused")));
+    assert_eq!(nobody.status, 403);
+    assert_eq!(nobody.json()["approval_status"], json!("refused"));
     assert_eq!(backend.executed().len(), 1);
 }
 

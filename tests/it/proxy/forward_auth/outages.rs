@@ -63,6 +63,7 @@ async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
         first.cut();
     };
     let (passed, ()) = tokio::join!(proxy.send(DELETE, &[], ""), lose_response);
-    assert_eq!((first.connections(), passed.status), (1, 200));
+    assert_eq!(first.connections(), 1);
+    assert_eq!(passed.status, 200);
     assert_eq!(api.backend.lines(), [DELETE]);
 }

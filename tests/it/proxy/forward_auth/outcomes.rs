@@ -28,7 +28,8 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     );
     expected["approval_id"] = json!(id);
     expected["action"] = json!("delete_workspace");
-    assert_eq!((held.status, held.json()), (403, expected));
+    assert_eq!(held.status, 403);
+    assert_eq!(held.json(), expected);
     for header in [
         "content-type: application/json",
         "retry-after: 10",
@@ -109,7 +110,8 @@ async fn large_upload_passes(kind: ProxyKind) {
     let (_database, api) = ForwardAuthApi::new().await;
     let upload = "x".repeat(2 << 20);
     let answer = api.proxy(kind, &[]).await.send("POST /uploads", &[], &upload).await;
-    assert_eq!((answer.status, api.backend.last().body().len()), (200, upload.len()));
+    assert_eq!(answer.status, 200);
+    assert_eq!(api.backend.last().body().len(), upload.len());
 }
 
 async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {

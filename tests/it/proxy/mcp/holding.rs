@@ -108,7 +108,8 @@ async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
     }
 
     let count = |words: &str| replies.iter().filter(|reply| reply.contains(words)).count();
-    assert_eq!((count("tools/call"), count("was let through")), (1, 1), "{replies:?}");
+    assert_eq!(count("tools/call"), 1, "{replies:?}");
+    assert_eq!(count("was let through"), 1, "{replies:?}");
     assert_eq!(tools.alice.listed().await.len(), 1);
 }
 
@@ -258,7 +259,8 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
 
     // `cat` returns the error that the server gets instead.
     let replaced = client.exchange(answer("accept")).await;
-    assert_eq!((&replaced["id"], &replaced["result"]), (&json!(7), &Value::Null));
+    assert_eq!(replaced["id"], json!(7));
+    assert_eq!(&replaced["result"], &Value::Null);
     assert!(
         replaced["error"].to_string().contains("must not be a response to the server"),
         "{replaced}"

@@ -64,10 +64,8 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     fs::write(&file, "old").unwrap();
     client.send(write(2, &file)).await;
     let approval = tools.pending("a.txt").await;
-    assert_eq!(
-        (&*approval.on_behalf_of, &*approval.reason),
-        ("sam", "files: MCP: the tool write_file")
-    );
+    assert_eq!(approval.on_behalf_of, "sam");
+    assert_eq!(approval.reason, "files: MCP: the tool write_file");
     let meanwhile = client.exchange(call(3, "read_text_file", json!({ "path": file }))).await;
     assert_eq!(text(&meanwhile), "old");
 

@@ -41,7 +41,8 @@ async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
         (read[..20].to_owned(), Value::Null),
     ] {
         let refusal = client.exchange(&line).await;
-        assert_eq!((&refusal["error"]["code"], &refusal["id"]), (&json!(-32600), &id), "{line}");
+        assert_eq!(refusal["error"]["code"], json!(-32600), "{line}");
+        assert_eq!(&refusal["id"], &id, "{line}");
     }
     // More than `proxy.max_body_bytes`, which does not apply.
     let large = |id, kib: usize| call(id, "read_file", json!({ "a": "x".repeat(kib * 1024) }));
@@ -57,7 +58,9 @@ async fn server_gets_the_environment_without_our_credential() {
     command.env("OTHER", "kept").env("APPROVAL_AUTHORITY_TOKEN", "secret");
     command.env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
     let done = run(command).await;
-    assert_eq!((done.code, &*done.out, &*done.err), (Some(0), "kept no no\n", "log\n"));
+    assert_eq!(done.code, Some(0));
+    assert_eq!(done.out, "kept no no\n");
+    assert_eq!(done.err, "log\n");
 }
 
 #[tokio::test]

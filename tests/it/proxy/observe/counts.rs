@@ -113,7 +113,8 @@ async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() 
     second.drain().await;
 
     let traffic = traffic(&viewers[0]).await;
-    assert_eq!((traffic.request_count, traffic.actions[0].held_count), (1_203, 2));
+    assert_eq!(traffic.request_count, 1_203);
+    assert_eq!(traffic.actions[0].held_count, 2);
     assert!(traffic.ungrouped_count > 0);
     assert!(traffic.refusals.iter().any(|group| group.target == "/real/request"));
     assert!(

@@ -36,11 +36,13 @@ async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
             ("x-amz-meta-a", "2"),
         ];
         let answer = proxy.send(&format!("PUT {target}"), &headers, "text").await;
-        assert_eq!((answer.status, &*answer.body), (200, "done"), "{answer:?}");
+        assert_eq!(answer.status, 200, "{answer:?}");
+        assert_eq!(answer.body, "done", "{answer:?}");
         assert!(!answer.headers.contains("content-type"), "{answer:?}");
 
         let got = api.backend.last();
-        assert_eq!((got.uri().to_string(), &got.body()[..]), (target.to_owned(), &b"text"[..]));
+        assert_eq!(got.uri().to_string(), target.to_owned());
+        assert_eq!(&got.body()[..], &b"text"[..]);
         let headers = got.headers().iter().map(|(name, value)| format!("{name}: {value:?}"));
         let mut headers: Vec<String> = headers.map(|line| line.replace('"', "")).collect();
         headers.sort();

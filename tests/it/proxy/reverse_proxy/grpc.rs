@@ -215,7 +215,8 @@ async fn allowed_streams_pass_on_their_headers_with_trailers() {
     proxy.signal(Signal::SIGTERM);
     sender.send("10".to_owned()).unwrap();
     let ended = replies.message().await.unwrap_err();
-    assert_eq!((ended.code(), ended.message()), (Code::Aborted, "as requested"));
+    assert_eq!(ended.code(), Code::Aborted);
+    assert_eq!(ended.message(), "as requested");
 }
 
 #[tokio::test]
@@ -248,7 +249,8 @@ async fn result_of_an_approved_call_is_its_grpc_status() {
     }
 
     let again = client.call(DELETE, "done").await.unwrap_err();
-    assert_eq!((again.code(), backend.calls().len()), (Code::FailedPrecondition, cases.len()));
+    assert_eq!(again.code(), Code::FailedPrecondition);
+    assert_eq!(backend.calls().len(), cases.len());
 }
 
 #[tokio::test]
@@ -339,7 +341,8 @@ async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
         assert!(got.starts_with("PRI * HTTP/2.0") && !got.contains("payload"), "{got:?}");
         let failed = failed.unwrap_err();
         let reason = failed.get_details_error_info().unwrap().reason;
-        assert_eq!((failed.code(), &*reason), (code, "BACKEND_FAILED"));
+        assert_eq!(failed.code(), code);
+        assert_eq!(reason, "BACKEND_FAILED");
     }
     assert_eq!(api.alice.until_reported(&id).await, OperationResult::Unknown);
 

@@ -169,7 +169,8 @@ async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
     let _open = (proxy.open(&request("GET /")).await, backend.accept("\r\n\r\n").await);
     proxy.signal(Signal::SIGTERM);
     until(&mut proxy.log, "draining").await;
-    assert_eq!((get(admin, "/readyz").await.0, get(admin, "/livez").await.0), (503, 200));
+    assert_eq!(get(admin, "/readyz").await.0, 503);
+    assert_eq!(get(admin, "/livez").await.0, 200);
 }
 
 #[tokio::test]

@@ -251,11 +251,8 @@ async fn tool_call_never_succeeds_by_its_http_status() {
             running.write_all(response.as_bytes()).await.unwrap();
         };
         let (answer, ()) = tokio::join!(send(), respond);
-        assert_eq!(
-            (answer.body.as_str(), api.alice.until_reported(&id).await),
-            (body, expected),
-            "{status}"
-        );
+        assert_eq!(answer.body.as_str(), body, "{status}");
+        assert_eq!(api.alice.until_reported(&id).await, expected, "{status}");
     }
 }
 

@@ -38,7 +38,8 @@ pub fn refund(workspace: &str, order: &str, amount: u32) -> RequireApprovalReque
 
 pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
     let response = backend.ask(request).await.unwrap();
-    assert_eq!((response.outcome(), response.approval), (Outcome::NotRequired, None));
+    assert_eq!(response.outcome(), Outcome::NotRequired);
+    assert_eq!(response.approval, None);
 }
 
 /// Newest first.

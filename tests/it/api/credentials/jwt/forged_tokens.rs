@@ -278,7 +278,8 @@ async fn a_token_without_the_alias_claim_cannot_approve() {
         assert_eq!(identity.may_approve, alias.is_some(), "{email}");
 
         let identity = examine(&without, &token).await.unwrap();
-        assert_eq!((identity.alias, identity.may_approve), (None, true), "{email}");
+        assert_eq!(identity.alias, None, "{email}");
+        assert!(identity.may_approve, "{email}");
     }
 
     // Each of several names is compared with those of approvers, but this person cannot approve.

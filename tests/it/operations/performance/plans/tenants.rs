@@ -99,7 +99,8 @@ async fn history_of_a_team_with_many_tombstones_begins_on_the_first_page() {
     let filter = Filter { workspaces: Selection::Below(roots("small")), ..Filter::default() };
     let page = store.approvals(&Namespace::default_namespace(), &filter, None, 50).await.unwrap();
     let ids: Vec<u128> = page.approvals.iter().map(|one| one.id().as_u128()).collect();
-    assert_eq!((ids, page.rest), (vec![4, 3], None));
+    assert_eq!(ids, vec![4, 3]);
+    assert_eq!(page.rest, None);
 }
 
 #[tokio::test]

@@ -108,8 +108,10 @@ impl Session<'_> {
             alice.approve(&held.id).await;
             shell.run(&format!("{call}\n{held_call}")).await;
             let [again, used, ..] = &approvals().await[..] else { panic!("two requests") };
-            assert_eq!((&used.id, used.state()), (&held.id, ApprovalState::Consumed));
-            assert_eq!((&again.title, again.state()), (&held.title, ApprovalState::Pending));
+            assert_eq!(&used.id, &held.id);
+            assert_eq!(used.state(), ApprovalState::Consumed);
+            assert_eq!(&again.title, &held.title);
+            assert_eq!(again.state(), ApprovalState::Pending);
         }
         shell.run("kill $SERVER_PID; wait $SERVER_PID").await;
     }

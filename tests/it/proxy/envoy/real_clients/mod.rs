@@ -155,7 +155,8 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
             let output = shell.run(run, false).await;
             let after = approvals(&alice).await;
             assert!(after.len() == before + 1 && output.contains(prints), "{run}\n{output}");
-            assert_eq!((&after[0].action, after[0].state()), (action, ApprovalState::Pending));
+            assert_eq!(&after[0].action, action);
+            assert_eq!(after[0].state(), ApprovalState::Pending);
             after[0].id.clone()
         };
         let id = hold().await;
