@@ -42,6 +42,7 @@ async fn only_commands_that_change_no_data_use_the_configuration_of_dev() {
 #[tokio::test]
 async fn audit_prefers_the_configuration_in_its_directory_to_that_of_dev() {
     let dir = tempfile::tempdir().unwrap();
+    // The file is invalid, so that the error names the file that the command has chosen.
     std::fs::write(dir.path().join("approval-authority.toml"), "not TOML").unwrap();
     let mut command = bare_server(&["audit"]);
     command.current_dir(dir.path()).env("APPROVAL_AUTHORITY_DEV_CONFIG", "of-dev.toml");

@@ -10,7 +10,7 @@ use crate::{
     database::connect,
     edit::Edit,
     harness::id,
-    poll::{Wait, eventually},
+    poll::eventually,
     processes::send_signal,
     program::{Dev, bare, run},
     server::program,
@@ -189,23 +189,22 @@ async fn commands_that_read_work_with_the_environment_of_dev() {
         dev.caller("workspace-server").await.require_pending_id("w1", "delete_workspace").await;
     let elsewhere = tempfile::tempdir().unwrap();
 
-    let script = format!("{}\napproval-authority receipt {approval}", dev.environment());
-    let wait = Wait::until("the events are signed");
-    loop {
+    let run_with_environment = async |command: &str| {
         let mut shell = tokio::process::Command::new("bash");
-        let ran = shell.args(["-c", &script]).current_dir(elsewhere.path()).output().await;
-        let ran = ran.unwrap();
-        if ran.status.success() {
-            break;
-        }
-        assert!(String::from_utf8_lossy(&ran.stderr).contains("no signed events"), "{ran:?}");
-        wait.pause().await;
-    }
+        shell.args(["-c", &format!("{}\n{command}", dev.environment())]).current_dir(&elsewhere);
+        run(shell).await
+    };
 
-    let checks = "approval-authority health && approval-authority passkeys list";
-    let mut shell = tokio::process::Command::new("bash");
-    shell.args(["-c", &format!("{}\n{checks}", dev.environment())]).current_dir(elsewhere.path());
-    let ran = run(shell).await;
+    // The receipt exists once the server has signed the request's event.
+    eventually("`receipt` succeeds", async || {
+        let ran = run_with_environment(&format!("approval-authority receipt {approval}")).await;
+        assert!(ran.code == Some(0) || ran.err.contains("no signed events"), "{ran:?}");
+        ran.code == Some(0)
+    })
+    .await;
+
+    let ran =
+        run_with_environment("approval-authority health && approval-authority passkeys list").await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
 }
 

@@ -27,6 +27,7 @@ async fn requester_cannot_approve_their_own_request() {
 #[tokio::test]
 async fn person_that_a_request_names_can_deny_it_but_not_approve_it() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
+    // The address names the same person as the principal `tokens:alice`.
     let call = for_person("A. Smith <alice@corp.example>", delete_workspace("w1"));
     let request_id = backend.require_pending(call).await.id;
 

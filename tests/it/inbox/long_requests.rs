@@ -111,11 +111,13 @@ async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
 #[tokio::test]
 async fn summary_of_a_diff_says_that_the_old_value_is_a_claim() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
-    let [page, _] =
-        views(&site, &site.backend.require_pending(apply(settings(8), settings(0))).await.id).await;
-    let (_, summary) = page.split_once("change-summary").unwrap();
-    let (summary, _) = summary.split_once("</div>").unwrap();
-    check(summary, &["is not verified"], &[]);
+    let request = site.backend.require_pending(apply(settings(8), settings(0))).await;
+
+    let [page, _terminal] = views(&site, &request.id).await;
+
+    let (_, from_summary) = page.split_once("change-summary").unwrap();
+    let (summary, _) = from_summary.split_once("</div>").unwrap();
+    assert!(summary.contains("is not verified"), "{summary}");
 }
 
 #[tokio::test]

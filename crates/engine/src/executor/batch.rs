@@ -160,7 +160,7 @@ struct Ended {
 /// Decides all jobs in one transaction.
 async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended, StoreError> {
     let Shared { store, seen, .. } = shared;
-    let (tx, reads) = begin(store, jobs, lane).await?;
+    let (tx, reads) = lock_and_read(store, jobs, lane).await?;
     let heads = reads.heads.clone();
     update_stuck_logs(shared, jobs, &reads, lane);
 
@@ -241,7 +241,7 @@ fn count(event: &Event<PartialApproval>) {
 /// Begins a transaction that has locked and read what the batch depends on. In the shared lane, it
 /// may fail to get some locks. The jobs that need those locks then go to a lookup or to their
 /// namespace's own lane.
-async fn begin(
+async fn lock_and_read(
     store: &Store,
     jobs: &[Job],
     lane: &Lane,
@@ -259,7 +259,7 @@ async fn begin(
     loop {
         let begun = match lane {
             Lane::Shared => store.lock_and_read_with_short_wait(&subjects).await,
-            Lane::Of(_) => begin_own(store, &subjects).await,
+            Lane::Of(_) => lock_and_read_own(store, &subjects).await,
         };
         match begun {
             // This is the first job in a namespace.
@@ -275,7 +275,7 @@ fn targets_where(jobs: &[Job], condition: fn(&Job) -> bool) -> Vec<ApprovalKey> 
 
 /// Begins a namespace's own batch, which needs all its locks. It waits for them, but never for an
 /// approval while it holds the log.
-async fn begin_own(
+async fn lock_and_read_own(
     store: &Store,
     subjects: &Subjects<'_>,
 ) -> Result<(BatchTransaction, BatchReads), StoreError> {

@@ -94,7 +94,7 @@ async fn call_that_times_out_in_the_queue_never_takes_effect() {
 
     // The approval is unused, the request is undecided, and no new request exists.
     backend.require_approved(delete_workspace("approved")).await;
-    assert_eq!(alice.deny(&pending_id).await.state(), ApprovalState::Denied);
+    assert_eq!(alice.state(&pending_id).await, ApprovalState::Pending);
     assert_eq!(database.count(&format!("{COUNT_APPROVALS} WHERE workspace_id = 'new'")).await, 0);
 }
 

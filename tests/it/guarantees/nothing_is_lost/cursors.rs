@@ -22,6 +22,7 @@ async fn write_three_events(fixture: &Fixture) -> Vec<String> {
 
     let mut stream = fixture.viewer.watch(from(WatchStart::Oldest)).await.unwrap();
     let mut cursors = Vec::new();
+    // The first message is a bookmark, whose cursor is before the first event.
     for _ in 0..=3 {
         cursors.push(next(&mut stream).await.cursor);
     }

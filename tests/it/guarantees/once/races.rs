@@ -28,7 +28,9 @@ async fn concurrent_calls_consume_an_approval_once() {
         let responses = servers.require_concurrently(vec![call; CONCURRENT_CALLS]).await;
 
         // Exactly one call is allowed.
-        assert_eq!(approval_ids(&responses, Outcome::Approved), [approval_id.as_str()]);
+        let allowed = approval_ids(&responses, Outcome::Approved);
+        assert_eq!(allowed.len(), 1);
+        assert_eq!(allowed[0], approval_id);
 
         // All other calls are held, and share one new request.
         let held = approval_ids(&responses, Outcome::Pending);

@@ -241,6 +241,7 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
         .spawn()
         .await;
     let backend = process.caller("backend").await;
+    // This call creates the log, so that the next one fails in its batch.
     backend.require("w1", "delete_workspace").await;
 
     let broken = "ALTER TABLE approval_authority.events RENAME TO elsewhere";
@@ -260,7 +261,7 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     for name in [&format!("{SERVICE}/RequireApproval"), "executor.commit"] {
         let status = of_trace(&spans, &trace(1), name)[0].status.clone().unwrap();
         assert_eq!(status.code(), StatusCode::Error, "{name}");
-        assert_eq!(status.message.as_str(), "", "{name}");
+        assert_eq!(status.message, "", "{name} must send no details to the collector");
     }
 }
 

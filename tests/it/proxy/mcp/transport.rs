@@ -146,6 +146,7 @@ async fn wrapper_ends_with_its_server() {
 #[ignore = "slow"]
 async fn large_result_is_not_held_in_memory() {
     const RESULT_KIB: usize = 16 * 1024;
+    // This server waits for any line, and then prints a result that consists of zeros.
     let script = format!(
         r#"echo ready; read go; printf '{{"id":1,"result":{{"content":"%0{}d"}}}}\n' 0; cat"#,
         RESULT_KIB * 1024
@@ -162,6 +163,7 @@ async fn large_result_is_not_held_in_memory() {
 
     client.line().await;
     let before = peak_kib();
+    // This is the line that the server waits for.
     client.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await;
 
     assert!(client.line().await.len() > RESULT_KIB * 1024);
