@@ -94,15 +94,20 @@ async fn stop_survives_a_crash() {
     assert_eq!(restarted.caller("admin").await.stops().await[0].id, stop_id);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resuming_revives_neither_approvals_nor_idempotency_keys() {
-    let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
+    let Fixture { database, mut server, backend, alice, .. } = Fixture::spawn().await;
     backend.obtain_approval(&alice, delete_workspace("w1")).await;
     let keyed_call = with_key("execution-1", delete_workspace("w2"));
     backend.obtain_approval(&alice, keyed_call.clone()).await;
     backend.require_approved(keyed_call.clone()).await;
     let stop_id = alice.stop("", "").await.unwrap();
 
+    // Resume on a new server, so that no refusal can come from the first server's memory.
+    server.child.kill().await.unwrap();
+    let restarted = ServerBuilder::new(&database.url).spawn().await;
+    let backend = restarted.caller("backend").await;
+    let admin = restarted.caller("admin").await;
     admin.resume(&stop_id).await.unwrap();
 
     assert_eq!(admin.stops().await, []);
