@@ -159,6 +159,7 @@ impl ApprovalService {
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
+        self.stops.check_sweep_backlog(stop)?;
 
         // During the wait for the lock, the caller may give up, lose their role or be stopped, and
         // the workspace may leave their subtree.

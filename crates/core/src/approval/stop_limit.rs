@@ -18,9 +18,6 @@ pub struct ExistingStops {
     pub similar: Option<Stop>,
     /// The principal's active stops in the namespace, including those that its moves created.
     pub active_count: u32,
-    /// The principal's resumed stops whose older approvals may still be open. Servers keep these
-    /// too, and a loop can stop and resume faster than they are swept.
-    pub unswept_count: u32,
 }
 
 /// How a call gets its stop.
@@ -39,7 +36,7 @@ impl ExistingStops {
     ///
     /// [`Error::Stopped`] if the namespace was erased, and [`Error::TooManyStops`] at the limit.
     pub fn decide(self, new: &Stop, role_roots: &[WorkspaceId]) -> Result<StopOutcome, Error> {
-        let is_at_limit = self.active_count.max(self.unswept_count) >= MAX_ACTIVE_STOPS;
+        let is_at_limit = self.active_count >= MAX_ACTIVE_STOPS;
         let is_widest = new.requester.is_none()
             && (new.is_everywhere() || role_roots.contains(&new.workspace_id));
 
@@ -58,4 +55,27 @@ impl ExistingStops {
             None => Ok(StopOutcome::Create),
         }
     }
+}
+
+/// Delays a resume while the stop's creator has too many resumed stops that are not swept yet.
+///
+/// Servers keep those in memory too, and a loop can stop and resume faster than they are swept.
+/// Delaying the resume bounds that loop without ever refusing a stop.
+///
+/// # Errors
+///
+/// [`Error::TooManyCalls`], which callers retry.
+pub fn check_sweep_backlog<'a>(
+    stop: &Stop,
+    unswept: impl IntoIterator<Item = &'a Stop>,
+) -> Result<(), Error> {
+    let backlog = unswept
+        .into_iter()
+        .filter(|other| other.is_resumed && other.stopped_by == stop.stopped_by)
+        .count();
+
+    if !stop.is_resumed && backlog >= MAX_ACTIVE_STOPS as usize {
+        return Err(Error::TooManyCalls);
+    }
+    Ok(())
 }

@@ -66,11 +66,9 @@ ORDER BY s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff' DESC, s.reason = $5 DESC,
 LIMIT 1"
 );
 
-const COUNTS: &str = "\
-SELECT /* count_stops() */ count(*) FILTER (WHERE s.resume_time IS NULL)::integer AS active,
-    count(*) FILTER (WHERE s.resume_time IS NOT NULL)::integer AS unswept
-FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND s.stopped_by = $2 AND (s.resume_time IS NULL OR NOT s.is_swept)";
+const COUNT_ACTIVE: &str = "\
+SELECT /* count_stops() */ count(*)::integer AS active FROM approval_authority.stops AS s
+WHERE s.namespace = $1 AND s.stopped_by = $2 AND s.resume_time IS NULL";
 
 impl Store {
     /// Like [`Self::stop_with_role`], for a principal whose role covers the whole namespace.
@@ -122,18 +120,13 @@ async fn read_existing(tx: &Lease, new: &Stop) -> Result<ExistingStops, StoreErr
         &new.requester.as_ref().map(OnBehalfOf::as_str),
         &new.reason.as_str(),
     ];
-    let (mut similar, counts) = tokio::try_join!(
+    let (mut similar, count) = tokio::try_join!(
         biased;
         read_stops(tx, SIMILAR, &parameters),
-        tx.row(COUNTS, &parameters[..2]),
+        tx.row(COUNT_ACTIVE, &parameters[..2]),
     )?;
 
-    let counts = Columns::of(&counts);
-    Ok(ExistingStops {
-        similar: similar.pop(),
-        active_count: counts.count("active")?,
-        unswept_count: counts.count("unswept")?,
-    })
+    Ok(ExistingStops { similar: similar.pop(), active_count: Columns::of(&count).count("active")? })
 }
 
 /// The time of a new stop. See [`NEWEST`].

@@ -6,8 +6,10 @@ use tonic::{Code, Status};
 
 use super::{StoredStops, stop_another_namespace, stop_with_reason};
 use crate::{
+    database::Database,
     fixture::Fixture,
     harness::{Caller, assert_error, binding, request},
+    poll::eventually,
     program::Person,
     server::{ServerBuilder, policy_text},
 };
@@ -137,12 +139,26 @@ async fn resumed_stop_does_not_replace_the_widest_stop() {
 }
 
 #[tokio::test]
-async fn resuming_faster_than_the_sweeps_does_not_avoid_the_limit() {
-    let (Fixture { database, .. }, lead) = with_active_stops(0, LEAD).await;
+async fn loop_of_stops_and_resumes_cannot_outrun_the_sweeps() {
+    let database = Database::new().await;
     let unswept = StoredStops { is_swept: false, ..StoredStops::resumed(LIMIT, LEAD, "tree") };
     unswept.insert(&database).await;
+    // These locks keep the server from finishing any sweep.
+    let session = database.connect().await;
+    session.batch_execute("BEGIN; SELECT FROM approval_authority.stops FOR UPDATE").await.unwrap();
+    let server = ServerBuilder::new(&database.url).start().await;
+    let lead = server.caller(LEAD).await;
 
-    assert_too_many(lead.stop("w1", "sam").await);
+    let stop_id = lead.stop("tree", "").await.unwrap();
+
+    eventually("the server has read the new stop", async || {
+        server.caller("backend").await.ask(request("tree", "unlisted")).await.is_err()
+    })
+    .await;
+    assert_error(lead.resume(&stop_id).await, Code::ResourceExhausted, "TOO_MANY_CALLS");
+
+    session.batch_execute("ROLLBACK").await.unwrap();
+    eventually("the sweeps have caught up", async || lead.resume(&stop_id).await.is_ok()).await;
 }
 
 #[tokio::test]

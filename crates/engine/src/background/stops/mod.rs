@@ -17,6 +17,7 @@ use approval_core::{
         ApprovalView, Operation, Proxied,
         people::{Actor, People},
         stop::Stop,
+        stop_limit::check_sweep_backlog,
     },
     error::Error,
 };
@@ -130,6 +131,12 @@ impl Stops {
             last_poll: Arc::default(),
             refusal_log: RefusalLog::default(),
         }
+    }
+
+    /// Applies [`check_sweep_backlog`] to the cached stops.
+    pub fn check_sweep_backlog(&self, stop: &Stop) -> Result<(), Error> {
+        let cache = self.cache.borrow();
+        check_sweep_backlog(stop, cache.unswept.of(&stop.namespace).iter().map(Arc::as_ref))
     }
 
     /// The active stops. Drop them before you wait, or the next change has to copy them.
