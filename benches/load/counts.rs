@@ -86,7 +86,7 @@ async fn denial_buffers(bench: &Bench, earlier: i32) -> f64 {
     statistic(bench, buffers).await - before
 }
 
-pub async fn move_clock(bench: &Bench, minutes: u32) {
+pub async fn set_clock_offset(bench: &Bench, minutes: u32) {
     let clock = format!(
         "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz LANGUAGE sql
         AS $$ SELECT clock_timestamp() + interval '{minutes} minutes' $$"
@@ -100,9 +100,9 @@ async fn pruning_transactions(bench: &mut Bench) -> f64 {
     let operation = Place::new(bench, "retention", 1, 1).await.operation(0);
     let backend = bench.caller("backend").await;
     let held = backend.ask_about(&operation).await;
-    move_clock(bench, 2).await;
+    set_clock_offset(bench, 2).await;
     bench.caller("alice").await.approve(&held).await;
-    move_clock(bench, 4).await;
+    set_clock_offset(bench, 4).await;
     backend.ask_about(&operation).await;
 
     let client = bench.connect().await;
@@ -113,14 +113,14 @@ async fn pruning_transactions(bench: &mut Bench) -> f64 {
     };
     for overdue in [1, 3, 5, 120] {
         let rounds = calls("prune_workspaces").await;
-        move_clock(bench, RETENTION_MINUTES + overdue).await;
+        set_clock_offset(bench, RETENTION_MINUTES + overdue).await;
         // A server starts with a round, and each round ends with the workspaces.
         bench.restart_server().await;
         while calls("prune_workspaces").await == rounds {
             sleep(ROUND_TRIP).await;
         }
     }
-    move_clock(bench, 0).await;
+    set_clock_offset(bench, 0).await;
     statistic(
         bench,
         "SELECT calls::float8 FROM pg_stat_user_functions WHERE funcname = 'prune_log'",

@@ -17,7 +17,7 @@ use tonic::Status;
 
 use crate::{
     bench::{Bench, CURRENT_BINARY, Caller, Deployment, percentile, resources::counter},
-    counts::move_clock,
+    counts::set_clock_offset,
     remote::print_row,
 };
 
@@ -344,7 +344,7 @@ async fn largest_requests(mut bench: Bench) -> [f64; 4] {
     let moving =
         growth_mib(&mut bench, async |bench| put_workspace(bench, "w0", "new").await).await;
     let expiring = growth_mib(&mut bench, async |bench| {
-        move_clock(bench, 7 * 24 * 60).await;
+        set_clock_offset(bench, 7 * 24 * 60).await;
         let client = bench.connect().await;
         let open = "SELECT FROM approval_authority.open_approvals WHERE namespace <> '*' LIMIT 1";
         while client.query_opt(open, &[]).await.unwrap().is_some() {

@@ -96,7 +96,7 @@ async fn new_budget_says_that_no_approval_is_needed() {
 async fn summary_says_what_was_left_out() {
     let Fixture { database, server, backend, .. } = start().await;
     use_budget(&backend, refund("w1", "deleted", 1)).await;
-    database.move_clock("10 days").await;
+    database.set_clock_offset("10 days").await;
     use_budget(&backend, refund("w1", "erased", 1)).await;
     let namespace = Namespace::default_namespace();
     let store = database.owners_store();

@@ -142,7 +142,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
     let mut requester = backend.approvals.clone();
     let mut approver = alice.approvals.clone();
     let mut requests = Vec::new();
-    database.move_clock(&format!("{} hours", -24 * days_ago)).await;
+    database.set_clock_offset(&format!("{} hours", -24 * days_ago)).await;
     for n in 0..3 + days_ago % 4 {
         let workspace = format!("w{days_ago}-{n}");
         let action = if n % 2 == 0 { "delete_workspace" } else { "secret_write" };
@@ -151,7 +151,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
     for _ in 0..days_ago % 3 {
         backend.require_not_gated(refund("w1", 5.0)).await;
     }
-    database.move_clock(&format!("{} seconds", -86_400 * days_ago + 7 * days_ago)).await;
+    database.set_clock_offset(&format!("{} seconds", -86_400 * days_ago + 7 * days_ago)).await;
     for (n, (approval_id, workspace, action)) in (0..).zip(requests) {
         let fate = (days_ago + 2 * n) % 9;
         let reason = "a test".to_owned();
@@ -231,7 +231,7 @@ fn from_the_export(csv: &str) -> Counts {
 #[ignore = "slow"]
 async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     let database = Database::new().await;
-    database.move_clock("-720 hours").await;
+    database.set_clock_offset("-720 hours").await;
     let server = ServerBuilder::new(&database.url)
         .policy(&(policy_text() + &recipe("Budgets")))
         .start()
@@ -242,7 +242,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
         one_day(&database, [&backend, &alice], days_ago).await;
     }
     // Requests of yesterday expire now, and nothing else for an hour.
-    database.move_clock("10 minutes").await;
+    database.set_clock_offset("10 minutes").await;
     let unsettled = "SELECT count(*) FROM approval_authority.approvals
         WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
     database.until_none(unsettled).await;

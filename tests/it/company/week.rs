@@ -112,9 +112,9 @@ impl Company {
     async fn play_closed_requests(&self) -> String {
         let Self { ops_agent: ops, support_agent: support, database, .. } = self;
         let dana = self.caller(DANA).await;
-        database.move_clock("-4 days").await;
+        database.set_clock_offset("-4 days").await;
         let forgotten = held(ops, deploy("docs", "v5", "Fixes a typo")).await;
-        database.move_clock("0").await;
+        database.set_clock_offset("0").await;
         ops.until_state(&forgotten, ApprovalState::Expired).await;
 
         let stopped = held(ops, command("platform-staging", "./reset", "Clean up")).await;

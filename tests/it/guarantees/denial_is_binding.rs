@@ -49,13 +49,13 @@ async fn denial_ends_with_its_cooldown() {
     let denied_id = backend.require_pending(delete_workspace("w1")).await.id;
     alice.deny(&denied_id).await;
 
-    database.move_clock("10 minutes").await;
+    database.set_clock_offset("10 minutes").await;
     let response = backend.require_outcome(delete_workspace("w1"), Outcome::Denied).await;
     let seconds_left = response.retry_after.unwrap().seconds;
     assert!((240..=300).contains(&seconds_left), "{seconds_left} s are left");
     assert_eq!(database.count(COUNT_EVENTS).await, 2, "only the request and its denial");
 
-    database.move_clock("16 minutes").await;
+    database.set_clock_offset("16 minutes").await;
     let new_request = backend.require_pending(delete_workspace("w1")).await;
     assert_eq!(new_request.state(), ApprovalState::Pending);
 }

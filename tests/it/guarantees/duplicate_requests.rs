@@ -42,7 +42,7 @@ async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
     assert_error(late, Code::FailedPrecondition, "NOT_PENDING");
 
     for clock in ["0 minutes", "20 minutes"] {
-        database.move_clock(clock).await;
+        database.set_clock_offset(clock).await;
         let denial = backend.require_denied(naming(&duplicate.id, asked_by("kim"))).await;
         assert_eq!(denial.id, sams, "{clock}");
     }

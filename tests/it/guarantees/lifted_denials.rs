@@ -45,7 +45,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     // Neither a run nor a newer denial of her own hides that Carol lifted Alice's denial.
     carol.approve(&ask_for(&backend, "sam").await).await;
     backend.require_approved(wipe_for("sam")).await;
-    database.move_clock("2 days").await;
+    database.set_clock_offset("2 days").await;
     let own = ask_for(&backend, "carol").await;
     carol.deny(&own).await;
     carol.lift(&own).await.unwrap();
@@ -65,7 +65,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     assert!(barred.message().contains("you lifted"), "{barred:?}");
     bob.approve(&ask_for(&backend, "bob").await).await;
 
-    database.move_clock("4 days").await;
+    database.set_clock_offset("4 days").await;
     assert_eq!(carol.approve(&own).await.state(), ApprovalState::Approved);
     assert_eq!(owner.erase(&namespace, sams.parse().unwrap()).await.unwrap(), Ok(()));
 }
@@ -91,13 +91,13 @@ async fn denial_can_be_lifted_again_after_the_clock_steps_back() {
     alice.deny(&denied).await;
 
     for (lifter, clock) in [(&carol, "3 hours"), (&carol, "2 hours"), (&bob, "1 hour")] {
-        database.move_clock(clock).await;
+        database.set_clock_offset(clock).await;
         assert_eq!(backend.require_denied(wipe_for("sam")).await.id, denied);
         lifter.lift(&denied).await.unwrap();
     }
 
     for (lifter, name, clock) in [(&bob, "bob", "1 hour"), (&carol, "carol", "2 days")] {
-        database.move_clock(clock).await;
+        database.set_clock_offset(clock).await;
         let own = ask_for(&backend, name).await;
         let barred = lifter.decide(&own, Decision::Approve).await.unwrap_err();
         assert!(barred.message().contains("you lifted"), "{name}: {barred:?}");

@@ -52,7 +52,7 @@ async fn fill(site: &OidcInbox) -> String {
     previews(1_001..1_140).await;
     let odd = clean_up(site, "payments-prod").await;
     previews(1_140..1_183).await;
-    site.database.move_clock("25 minutes").await;
+    site.database.set_clock_offset("25 minutes").await;
     let deploy = json!({
         "service": "checkout",
         "version": "v42",
@@ -102,7 +102,7 @@ async fn fill(site: &OidcInbox) -> String {
         let asked = request_with("edge", "rotate_key", json!({ "key": format!("tls-{number}") }));
         ask(site, "cert-bot", "The certificate expires in 7 days.", asked).await;
     }
-    site.database.move_clock("28 minutes").await;
+    site.database.set_clock_offset("28 minutes").await;
     odd
 }
 

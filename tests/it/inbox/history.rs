@@ -66,10 +66,10 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     .await;
     assert_eq!(carol.send(carol.client.get(&receipt)).await.0, StatusCode::NOT_FOUND);
 
-    site.database.move_clock("3 days").await;
+    site.database.set_clock_offset("3 days").await;
     let day = SignedDuration::from_hours(24);
     site.database.store().prune_log(&Namespace::default_namespace(), day).await.unwrap();
-    site.database.move_clock("0 days").await;
+    site.database.set_clock_offset("0 days").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/history").await, &["This period is incomplete"], &["A-1"]);
     check(&alice.read(&format!("/history?since={later}")).await, &[], &["incomplete"]);
@@ -117,10 +117,10 @@ async fn browser_groups_the_history_by_the_readers_days() {
     ] {
         let time = TimeZone::UTC.to_timestamp(time).unwrap();
         let seconds = time.duration_since(Timestamp::now()).as_secs();
-        site.database.move_clock(&format!("{seconds} seconds")).await;
+        site.database.set_clock_offset(&format!("{seconds} seconds")).await;
         bob.deny(&site.request(workspace, "delete_workspace").await).await;
     }
-    site.database.move_clock("0 days").await;
+    site.database.set_clock_offset("0 days").await;
 
     let [older, newer] = [first, second].map(|day| day.strftime("%-d %b %Y, UTC").to_string());
     let page = Reader::new(&site, "alice", &["approvers"]).await.read("/history").await;
@@ -138,9 +138,9 @@ const LONG_LIVED: &str = "[actions.migrate]\npending_ttl = '3d'";
 
 /// Requests a migration, and lets two days pass.
 async fn request_two_days_ago(site: &OidcInbox, workspace: &str) -> String {
-    site.database.move_clock("-2 days").await;
+    site.database.set_clock_offset("-2 days").await;
     let pending = site.backend.require_pending(request(workspace, "migrate")).await;
-    site.database.move_clock("0 days").await;
+    site.database.set_clock_offset("0 days").await;
     pending.id
 }
 
@@ -185,9 +185,9 @@ async fn phone_labels_the_time_of_the_request_and_keeps_the_day_of_a_late_outcom
     let mut phone = Browser::new(PHONE).await;
     let site = OidcInbox::with_policy(LONG_LIVED).await;
     let request_id = request_two_days_ago(&site, "w1").await;
-    site.database.move_clock("-1 day").await;
+    site.database.set_clock_offset("-1 day").await;
     let denial = site.process.caller("bob").await.deny(&request_id).await;
-    site.database.move_clock("0 days").await;
+    site.database.set_clock_offset("0 days").await;
 
     site.log_in(&mut phone, "alice", "/history").await;
 

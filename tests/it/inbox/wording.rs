@@ -118,7 +118,7 @@ impl Scene {
 
     /// The servers notice the expiry a month late, as if none had been running.
     async fn expire(&self) {
-        self.site.database.move_clock("30 days").await;
+        self.site.database.set_clock_offset("30 days").await;
         self.site.backend.until_state(&self.id, ApprovalState::Expired).await;
     }
 
@@ -273,7 +273,7 @@ async fn policy_became_stricter() -> String {
     scene.read_show().await;
     scene.read_pending().await;
     scene.read_refused_approve(6).await;
-    scene.site.database.move_clock("61 minutes").await;
+    scene.site.database.set_clock_offset("61 minutes").await;
     scene.read_chat("").await;
     scene.finish().await
 }
@@ -287,7 +287,7 @@ async fn quorum_was_lowered() -> String {
     scene.read_show().await;
     scene.read_pending().await;
     scene.read_retry().await;
-    scene.site.database.move_clock("61 minutes").await;
+    scene.site.database.set_clock_offset("61 minutes").await;
     scene.read_chat("").await;
 
     // The advice works.

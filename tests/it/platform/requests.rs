@@ -56,7 +56,7 @@ async fn next_request_is_offered_only_after_the_readers_decision() {
     phone.press("button", "Approve").await;
     phone.see("Next request").await;
     phone.picture("platform-approved").await;
-    platform.database.move_clock("10 minutes").await;
+    platform.database.set_clock_offset("10 minutes").await;
     phone.open(&platform.request_url(&pending)).await;
     assert_text(&phone.text().await, &["1 of 2"], &["Next request"]);
 }

@@ -161,7 +161,7 @@ impl Database {
     }
 
     /// Offsets the database's clock, the service's only time source, by an SQL interval.
-    pub async fn move_clock(&self, interval: &str) {
+    pub async fn set_clock_offset(&self, interval: &str) {
         let clock = format!(
             "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz
                 LANGUAGE sql VOLATILE PARALLEL SAFE

@@ -312,7 +312,7 @@ async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {
     for call in &calls {
         backend.ask(call.clone()).await.unwrap();
     }
-    site.database.move_clock("-2 hours").await;
+    site.database.set_clock_offset("-2 hours").await;
     // This use has the highest revision, but not the latest time.
     backend.ask(refund("w3", 2.0)).await.unwrap();
     server.drain().await;

@@ -346,7 +346,7 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
         (count(approvals).await, count(events).await)
     };
 
-    service.database.move_clock("23 hours").await;
+    service.database.set_clock_offset("23 hours").await;
     for age in ["86399999", "0", "-86400000", "-9223372036854775808"] {
         let error = cut(age, 1000).await.expect_err(age);
         assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE), "{age}: {error:?}");
@@ -356,7 +356,7 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
     }
     assert_eq!(left().await, (2, 4));
 
-    service.database.move_clock("25 hours").await;
+    service.database.set_clock_offset("25 hours").await;
     let day = "86400000";
     for (chunk, deleted, approvals) in [(2, 2, 2), (1000, 1, 1), (1000, 0, 1)] {
         assert_eq!(cut(day, chunk).await.unwrap(), Some(deleted));

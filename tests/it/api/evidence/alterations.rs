@@ -306,7 +306,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     let next = "SELECT coalesce(extract(hour FROM a.escalate_time - a.create_time), 0)::bigint FROM approval_authority.approvals AS a";
 
     for (clock, step) in [("0 hours", 1), ("2 hours", 4), ("5 hours", 0)] {
-        site.database.move_clock(clock).await;
+        site.database.set_clock_offset(clock).await;
         site.database.until_count(next, step..=step).await;
         let tree = site.until_signed().await;
         assert!(site.audit(&store, &tree).await.is_ok(), "after {clock}");

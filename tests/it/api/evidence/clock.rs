@@ -36,7 +36,7 @@ async fn request_for_a_change_is_not_lifted_after_the_clock_steps_back() {
     let request = server.caller("backend").await.require_pending_id("w1", "delete_workspace").await;
     let denied = alice.ask_for_change(&request, "why?").await;
 
-    site.database.move_clock("-30 minutes").await;
+    site.database.set_clock_offset("-30 minutes").await;
     alice.lift(&request).await.unwrap();
 
     let tree = site.until_signed().await;
@@ -49,10 +49,10 @@ async fn registration_after_the_clock_steps_back_keeps_the_schedule() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
-    site.database.move_clock("1 hour").await;
+    site.database.set_clock_offset("1 hour").await;
     site.database.until_count(NEXT_STEP, 4..=4).await;
 
-    site.database.move_clock("30 minutes").await;
+    site.database.set_clock_offset("30 minutes").await;
     register_below_a_parent(&server).await;
 
     assert_only_the_second_step_verifies(&site, server).await;
@@ -67,7 +67,7 @@ async fn registration_completes_a_step_that_is_due() {
     let delay = "UPDATE approval_authority.open_approvals SET wake_time = now() + interval '1 day'";
     site.database.execute(delay).await;
 
-    site.database.move_clock("1 hour").await;
+    site.database.set_clock_offset("1 hour").await;
     register_below_a_parent(&server).await;
 
     assert_only_the_second_step_verifies(&site, server).await;

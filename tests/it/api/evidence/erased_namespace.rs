@@ -323,7 +323,7 @@ async fn restore_skips_an_erasure_only_if_its_data_is_damaged() {
 async fn stops_and_uses_that_outlive_their_events_are_erased() {
     let Tenant { site, server: _server, private, .. } = Tenant::new().await;
     site.until_signed().await;
-    site.database.move_clock("3 days").await;
+    site.database.set_clock_offset("3 days").await;
     let owner = site.database.owners_store();
     owner.prune_log(&Namespace::default_namespace(), SignedDuration::from_hours(24)).await.unwrap();
     site.run_as_owner(&ERASE).await;

@@ -133,7 +133,7 @@ async fn assert_every_table_is_filled(database: &Database, tenant: &str) {
 
 /// Runs retention with a maximum age of one day, at some time from now.
 async fn prune_after(database: &Database, interval: &str) {
-    database.move_clock(interval).await;
+    database.set_clock_offset(interval).await;
     let store = database.store();
     for namespace in store.logs_to_prune(DAY).await.unwrap() {
         store.prune_log(&namespace, DAY).await.unwrap();
@@ -191,7 +191,7 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
     assert_eq!(site.texts_of("quiet").await, TEXTS);
 
     // The pending request expires, and that is the last event.
-    database.move_clock("7 days 1 hour").await;
+    database.set_clock_offset("7 days 1 hour").await;
     database
         .until_none("SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'")
         .await;
@@ -223,7 +223,7 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
 async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone() {
     let Fixture { database, server, alice, .. } = Fixture::new().await;
     let stop_id = alice.stop("", "mallory").await.unwrap();
-    database.move_clock("5 days").await;
+    database.set_clock_offset("5 days").await;
     alice.resume(&stop_id).await.unwrap();
     database.until_none(UNSWEPT).await;
     server.drain().await;
@@ -257,7 +257,7 @@ async fn cooldown_that_holds_back_retention_is_logged() {
     let too_early = database.store().blocking_denial(&Namespace::default_namespace(), DAY).await;
     assert!(too_early.unwrap().is_none());
 
-    database.move_clock("121 days").await;
+    database.set_clock_offset("121 days").await;
     let lines = builder().spawn().await.logs("a denial holds back retention").await;
     assert!(lines.concat().contains(&denied), "{lines:?}");
 }

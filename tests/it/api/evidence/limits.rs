@@ -79,7 +79,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     let old = one_operation(&server, "w1").await;
     site.until_signed().await;
     // The retention job deletes what is older than 120 days.
-    site.database.move_clock("121 days").await;
+    site.database.set_clock_offset("121 days").await;
     let new = one_operation(&server, "w2").await;
     // A new server runs retention at once, instead of within a minute.
     server.stop().await;
@@ -122,7 +122,7 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
     drop(server);
     one_operation(&ServerBuilder::new(&site.database.url).spawn().await, "w2").await;
     for (clock, unsigned, late) in [("0 seconds", 4, 0), ("2 minutes", 0, 4)] {
-        site.database.move_clock(clock).await;
+        site.database.set_clock_offset(clock).await;
         let counts = site.audit(&site.database.store(), &tree).await.unwrap();
         assert_eq!(counts.unsigned, unsigned);
         assert_eq!(counts.late, late);

@@ -22,7 +22,7 @@ async fn audit_names_an_altered_tile_of_deleted_events() {
     }
     let tree = site.until_signed().await;
     drop(server);
-    site.database.move_clock("2 days").await;
+    site.database.set_clock_offset("2 days").await;
     delete_events_older_than_a_day(&site).await;
     assert_eq!(site.audit(&site.database.store(), &tree).await.unwrap().deleted, 36);
     let alter = "UPDATE approval_authority.tree_tiles SET hashes = sha256('') || substr(hashes, 33)
@@ -91,7 +91,7 @@ async fn receipt_says_that_retention_has_deleted_the_first_events() {
     let backend = server.caller("backend").await;
     let used =
         execute(&backend, &server.caller("alice").await, request("w1", "delete_workspace")).await;
-    site.database.move_clock("2 days").await;
+    site.database.set_clock_offset("2 days").await;
     backend.report(&used, OperationResult::Succeeded, "").await.unwrap();
     site.until_signed().await;
     delete_events_older_than_a_day(&site).await;

@@ -267,7 +267,7 @@ async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
     assert_eq!(alice.deny(&overtaken[0]).await.additional_reasons, ["another reason"]);
     assert_eq!(alice.state(&overtaken[1]).await, ApprovalState::Revoked);
 
-    site.database.move_clock("1 day").await;
+    site.database.set_clock_offset("1 day").await;
     site.verify_receipts_and_audit_erasure(&overtaken).await;
 }
 

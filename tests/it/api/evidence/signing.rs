@@ -287,7 +287,7 @@ async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
     assert_eq!(elsewhere.status.code(), Some(2), "{elsewhere:?}");
 
     // The next tree has empty leaves for the events that retention deletes now.
-    site.database.move_clock("3 days").await;
+    site.database.set_clock_offset("3 days").await;
     let store = site.database.store();
     let day = jiff::SignedDuration::from_hours(24);
     store.prune_log(&Namespace::default_namespace(), day).await.unwrap();

@@ -179,12 +179,12 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
     let tree = site.until_signed().await;
     server.stop().await;
     // `erase` refuses an active denial, but the schema's owner controls the clock.
-    site.database.move_clock("1 hour").await;
+    site.database.set_clock_offset("1 hour").await;
     let owner = site.database.owners_store();
     let namespace = Namespace::default_namespace();
     let erased = owner.erase(&namespace, denied.parse().unwrap()).await;
     assert_eq!(erased.unwrap(), Ok(()));
-    site.database.move_clock("0 seconds").await;
+    site.database.set_clock_offset("0 seconds").await;
     let why = site.audit(&site.database.store(), &tree).await.unwrap_err().to_string();
     assert!(why.contains(&format!("approval {denied} was erased while")), "{why}");
 }
@@ -207,11 +207,11 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     let outliving = alice.stop("old", "").await.unwrap();
 
     // This use belongs before the others, so their totals change.
-    site.database.move_clock("-30 seconds").await;
+    site.database.set_clock_offset("-30 seconds").await;
     running.caller("backend").await.require_not_gated(refund("w1", 7.0)).await;
     verified(&site, "a step of the clock").await;
 
-    site.database.move_clock("1 hour").await;
+    site.database.set_clock_offset("1 hour").await;
     let first_use = "SELECT id FROM approval_authority.budget_uses WHERE namespace <> '*' ORDER BY revision LIMIT 1";
     let first_use = site.database.connect().await.query_one(first_use, &[]).await.unwrap().get(0);
     for id in [denied.parse().unwrap(), first_use] {
@@ -219,7 +219,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     }
     assert!(verified(&site, "erasure").await.erased > 0);
 
-    site.database.move_clock("3 days").await;
+    site.database.set_clock_offset("3 days").await;
     alice.resume(&outliving).await.unwrap();
     fill(&site, &running, "w2").await;
     verified(&site, "later denials").await;

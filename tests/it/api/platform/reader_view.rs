@@ -60,7 +60,7 @@ async fn eligibility_follows_the_clock_of_the_database() {
     let platform = Platform::start("").await;
     let owner = platform.user("olivia", &[ACME]).await;
     // By the server's clock, a new request has now expired before anybody reads it.
-    platform.database.move_clock("-30 days").await;
+    platform.database.set_clock_offset("-30 days").await;
     let approval = platform.ask(ACME, "w1", "deprovision_workspace").await;
 
     let (_, read) = view(&owner, &approval).await;

@@ -48,7 +48,7 @@ impl SpentBudget {
     /// The budget has room again, and the refund is still pending.
     async fn new() -> Self {
         let budget = Self::with_window("5m").await;
-        budget.database.move_clock("6 minutes").await;
+        budget.database.set_clock_offset("6 minutes").await;
         budget
     }
 
@@ -91,9 +91,9 @@ async fn denial_blocks_budgets_for_a_day_after_its_cooldown_even_if_it_is_lifted
     budget.assert_blocked().await;
     assert_eq!(budget.cause("backend-2", refund("w1", 16.0)).await, None, "another refund");
     // The denial came after 6 minutes, and had a cooldown of 15.
-    budget.database.move_clock("24 hours 12 minutes").await;
+    budget.database.set_clock_offset("24 hours 12 minutes").await;
     budget.assert_blocked().await;
-    budget.database.move_clock("24 hours 30 minutes").await;
+    budget.database.set_clock_offset("24 hours 30 minutes").await;
     budget.assert_allowed().await;
 }
 
@@ -103,7 +103,7 @@ async fn block_lasts_a_whole_window_and_survives_erase_and_retention() {
     budget.alice.deny(&budget.pending).await;
     erase_and_cut(&budget.database, &budget.pending, "7 days 5 minutes").await;
     budget.assert_blocked().await;
-    budget.database.move_clock("7 days 30 minutes").await;
+    budget.database.set_clock_offset("7 days 30 minutes").await;
     budget.assert_allowed().await;
 }
 
@@ -169,7 +169,7 @@ async fn expiry_and_withdrawal_start_no_block() {
     withdrawn.assert_allowed().await;
 
     let expired = SpentBudget::new().await;
-    expired.database.move_clock("25 hours").await;
+    expired.database.set_clock_offset("25 hours").await;
     expired.assert_allowed().await;
 }
 
@@ -217,7 +217,7 @@ async fn stop_ends_the_keys_of_budget_uses_after_the_clock_has_gone_back() {
     let before = with_key("before", refund("w1", 1.0));
     let after = with_key("after", refund("w1", 2.0));
     backend.ask(before.clone()).await.unwrap();
-    database.move_clock("-5 minutes").await;
+    database.set_clock_offset("-5 minutes").await;
     backend.ask(after.clone()).await.unwrap();
     alice.resume(&alice.stop("", "").await.unwrap()).await.unwrap();
     for retry in [before, after] {

@@ -112,7 +112,7 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
     let store = database.owners_store();
     let namespace = Namespace::default_namespace();
     use_budget(&backend, refund("w1", "A-17", 20)).await;
-    database.move_clock("10 days").await;
+    database.set_clock_offset("10 days").await;
     use_budget(&backend, refund("w1", "A-18", 20)).await;
     let first = uses(&viewer).await.remove(1).id.parse().unwrap();
     store.prune_log(&namespace, SignedDuration::from_hours(24)).await.unwrap();
@@ -124,7 +124,7 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
     assert_eq!(over.outcome(), Outcome::Pending);
 
     // The end of its window does not remove a use from the record.
-    database.move_clock("50 days").await;
+    database.set_clock_offset("50 days").await;
     store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.unwrap();
     assert_eq!(uses(&viewer).await.len(), 1);
 }

@@ -34,7 +34,7 @@ fn policy() -> String {
 pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
     let store = database.owners_store();
     let namespace = Namespace::default_namespace();
-    database.move_clock(later).await;
+    database.set_clock_offset(later).await;
     let erased = store.erase(&namespace, approval.parse().unwrap()).await;
     assert_eq!(erased.unwrap(), Ok(()));
     store.prune_log(&namespace, SignedDuration::from_hours(24)).await.unwrap();
@@ -80,7 +80,7 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     let pending = backend.require_pending(refund("w1", 15.0)).await.id;
     alice.deny(&backend.require_pending(refund("w1", 16.0)).await.id).await;
 
-    database.move_clock("6 minutes").await;
+    database.set_clock_offset("6 minutes").await;
 
     for (amount, expected) in
         [(15.0, Outcome::Pending), (16.0, Outcome::Denied), (17.0, Outcome::NotRequired)]
@@ -132,7 +132,7 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     let refused = async |asked| refusal(&backend.ask(asked).await.unwrap_err()).1;
     assert_eq!(refused(keyed(6.0)).await, "IDEMPOTENCY_KEY_REUSED");
     assert_eq!(refused(for_person("sam", keyed(5.0))).await, "IDEMPOTENCY_KEY_REUSED");
-    database.move_clock("11 minutes").await;
+    database.set_clock_offset("11 minutes").await;
     assert_eq!(refused(keyed(5.0)).await, "IDEMPOTENCY_KEY_SPENT");
 
     let stop_id = alice.stop("", "").await.unwrap();
@@ -221,10 +221,10 @@ async fn after_a_restore_each_budget_is_used_up_for_one_window() {
     started.end().await.unwrap();
     let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
     let backend = server.caller("backend").await;
-    database.move_clock("23 hours").await;
+    database.set_clock_offset("23 hours").await;
     let held = backend.ask(refund("w1", 1.0)).await.unwrap().approval.unwrap();
     assert_eq!(held.budget_excess.unwrap().cause(), BudgetExcessCause::Restore);
-    database.move_clock("24 hours").await;
+    database.set_clock_offset("24 hours").await;
     assert_eq!(outcome(&backend, 2.0).await, Outcome::NotRequired);
 }
 
@@ -238,7 +238,7 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
     thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.unwrap_err();
 
     let cut = async |after| {
-        database.move_clock(after).await;
+        database.set_clock_offset(after).await;
         let store = database.store();
         let day = SignedDuration::from_hours(24);
         let events = store.prune_log(&Namespace::default_namespace(), day).await.unwrap();

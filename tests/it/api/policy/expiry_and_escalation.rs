@@ -45,14 +45,14 @@ async fn approvals_expire_while_nobody_calls() {
     let approved = backend.require_pending_id("w2", "delete_workspace").await;
     alice.approve(&approved).await;
 
-    database.move_clock("61 minutes").await;
+    database.set_clock_offset("61 minutes").await;
     let [first] = &events(&alice, of_type(EventType::Expired), 1).await[..] else { panic!("one") };
     assert_eq!(&approval(first).id, &approved);
     assert_eq!(approval(first).version, 3);
     assert_eq!(first.actor, "");
     assert_eq!(alice.state(&pending).await, ApprovalState::Pending);
 
-    database.move_clock("24 hours").await;
+    database.set_clock_offset("24 hours").await;
     let lapsed = events(&alice, of_type(EventType::Expired), 2).await;
     assert_eq!(approval(&lapsed[1]).id, pending);
     assert_eq!(approval(&lapsed[1]).state(), ApprovalState::Expired);
@@ -92,14 +92,14 @@ async fn background_jobs_of_two_servers_write_each_event_once() {
     });
     futures_util::future::join_all(asking).await;
 
-    database.move_clock("25 hours").await;
+    database.set_clock_offset("25 hours").await;
     let viewer = other.caller("viewer").await;
     let lapsed = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS).await;
     assert!(lapsed.iter().all(|event| approval(event).version == 2));
 
     // A second event of the earlier approvals would be in the log by the time this one expires.
     let last = backend.require_pending_id("w1", "secret_write").await;
-    database.move_clock("50 hours").await;
+    database.set_clock_offset("50 hours").await;
     let all = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS + 1).await;
     assert_eq!(approval(&all[EXPIRING_APPROVALS]).id, last);
 
@@ -124,10 +124,10 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
 
     assert_eq!(climbed(1).await[0].workspace_id, "team", "the parent is told at once");
 
-    database.move_clock("61 minutes").await;
+    database.set_clock_offset("61 minutes").await;
     assert_eq!(climbed(2).await[1].workspace_id, "area");
 
-    database.move_clock("241 minutes").await;
+    database.set_clock_offset("241 minutes").await;
     let recorded = climbed(3).await;
     assert_eq!(recorded[2].workspace_id, "root");
 
@@ -153,7 +153,7 @@ async fn a_request_escalates_along_the_tree_as_it_is_now() {
     let Fixture { database, backend, admin, .. } = Fixture::new().await;
     backend.require("leaf", "delete_workspace").await;
     put_tree(&admin, &["root", "area", "team", "leaf"]).await;
-    database.move_clock("5 hours").await;
+    database.set_clock_offset("5 hours").await;
     let recorded = events(&admin, of_type(EventType::Escalated), 2).await;
     let recorded: Vec<&str> = recorded.iter().map(|event| event.workspace_id.as_str()).collect();
     assert_eq!(recorded, ["team", "area"]);
@@ -164,7 +164,7 @@ async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
     let Fixture { database, backend, viewer, .. } = Fixture::new().await;
     let root = backend.require_pending_id("root", "delete_workspace").await;
     for (clock, count) in [("61 minutes", 1), ("241 minutes", 2)] {
-        database.move_clock(clock).await;
+        database.set_clock_offset(clock).await;
         let recorded = events(&viewer, of_type(EventType::Escalated), count).await;
         assert!(recorded.iter().all(|event| event.workspace_id == "root"), "{recorded:?}");
     }
@@ -177,14 +177,14 @@ async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
 async fn command_expires_an_approval_before_the_background_job_does() {
     let service = Service::new().await;
     let lapsed = service.pending().await;
-    service.database.move_clock("25 hours").await;
+    service.database.set_clock_offset("25 hours").await;
     let late = service.decide(lapsed, Verdict::Approve).await;
     assert_eq!(late, Err(Error::NotPending(State::Expired)));
 
     let unused = service.pending().await;
     assert_ne!(unused, lapsed);
     service.decide(unused, Verdict::Approve).await.unwrap();
-    service.database.move_clock("26 hours 1 minute").await;
+    service.database.set_clock_offset("26 hours 1 minute").await;
     let Ok(GateOutcome::Pending { approval: anew, .. }) = service.require(call()).await else {
         panic!("held")
     };

@@ -193,9 +193,9 @@ async fn new_request_continues_one_that_closed_within_a_day() {
     let forgotten = series.request(39).await;
 
     series.backend.withdraw(&forgotten.id).await.unwrap();
-    series.database.move_clock("2 hours").await;
+    series.database.set_clock_offset("2 hours").await;
     series.backend.withdraw(&withdrawn.id).await.unwrap();
-    series.database.move_clock("25 hours").await;
+    series.database.set_clock_offset("25 hours").await;
 
     series.run(42).await;
 
@@ -218,7 +218,7 @@ async fn no_budget_allows_a_stale_operation_even_after_erase() {
     let id = over_budget.parse();
     let erased = series.database.owners_store().erase(&namespace, id.unwrap()).await;
     assert_eq!(erased.unwrap(), Ok(()));
-    series.database.move_clock("2 hours").await;
+    series.database.set_clock_offset("2 hours").await;
     let excess = series.request(101).await.budget_excess.unwrap();
     assert_eq!(excess.cause(), BudgetExcessCause::Stale);
     series.expect(102, Outcome::NotRequired).await;

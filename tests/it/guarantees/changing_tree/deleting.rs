@@ -117,7 +117,7 @@ async fn retention_removes_a_tombstone_once_nothing_refers_to_it() {
     let tenant = Tenant::new().await;
     let Tenant { admin, backend, lead, database, .. } = &tenant;
     let tombstones_after = async |days: &str| {
-        database.move_clock(days).await;
+        database.set_clock_offset(days).await;
         let store = database.store();
         let namespace = approval_api::names::Namespace::default_namespace();
         store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.unwrap();

@@ -286,13 +286,13 @@ async fn bulk_cancellation_reaches_every_page_and_spares_other_requesters() {
 async fn stop_cancels_a_postdated_approval_behind_many_closed_ones() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
     // The approvals are created while the database's clock is two days ahead.
-    database.move_clock("2 days").await;
+    database.set_clock_offset("2 days").await;
     let approved_id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
     for _ in 0..120 {
         backend.obtain_approval(&alice, delete_workspace("w2")).await;
         backend.require_approved(delete_workspace("w2")).await;
     }
-    database.move_clock("0 days").await;
+    database.set_clock_offset("0 days").await;
 
     let stop_id = alice.stop("", "").await.unwrap();
     alice.resume(&stop_id).await.unwrap();

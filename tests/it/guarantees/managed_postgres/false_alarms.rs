@@ -47,7 +47,7 @@ async fn erasure_and_retention_are_no_loss() {
     let id = service.pending().await;
     service.decide(id, Decision::Deny).await.unwrap();
 
-    database.move_clock("10 days").await;
+    database.set_clock_offset("10 days").await;
     database.owners_store().erase(&Namespace::default_namespace(), id).await.unwrap().unwrap();
     assert_no_alarm(&service.store, database).await;
 

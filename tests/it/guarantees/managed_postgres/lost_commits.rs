@@ -194,7 +194,7 @@ async fn service_can_neither_clear_the_marker_nor_choose_the_time_of_a_restore()
         assert_eq!(error.and_then(|error| error.code().cloned()), code, "{statement}");
     }
 
-    database.move_clock("2 days").await;
+    database.set_clock_offset("2 days").await;
     database.owners_store().begin_new_history().await.unwrap();
     let recent = "SELECT count(*) FROM approval_authority.restores WHERE restore_time > now()";
     assert_eq!(database.count(recent).await, 1);

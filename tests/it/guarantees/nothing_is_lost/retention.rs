@@ -56,12 +56,12 @@ async fn log_is_pruned_up_to_the_oldest_open_approval() {
     let service = Service::new().await;
     let database = &service.database;
     run_operation(&service).await;
-    database.move_clock("89 days 23 hours").await;
+    database.set_clock_offset("89 days 23 hours").await;
     assert_eq!(prune(&service).await, 0, "nothing is old enough");
 
-    database.move_clock("91 days").await;
+    database.set_clock_offset("91 days").await;
     service.pending().await;
-    database.move_clock("200 days").await;
+    database.set_clock_offset("200 days").await;
 
     // The request is old enough too, but nothing has recorded its expiry.
     assert_eq!(prune(&service).await, 3);
@@ -77,12 +77,12 @@ async fn approval_is_kept_until_its_last_event_is_pruned() {
     let id = service.pending().await;
 
     // A late verdict records the expiry, so the approval has an old event and a recent one.
-    database.move_clock("100 days").await;
+    database.set_clock_offset("100 days").await;
     service.decide(id, Decision::Approve).await.unwrap_err();
     assert_eq!(prune(&service).await, 1);
     assert_eq!(database.count(COUNT_APPROVALS).await, 1);
 
-    database.move_clock("200 days").await;
+    database.set_clock_offset("200 days").await;
     assert_eq!(prune(&service).await, 1);
     assert_eq!(database.count(COUNT_APPROVALS).await, 0);
 }
@@ -92,7 +92,7 @@ async fn revisions_continue_after_pruning() {
     let service = Service::new().await;
     let database = &service.database;
     run_operation(&service).await;
-    database.move_clock("91 days").await;
+    database.set_clock_offset("91 days").await;
     let id = service.pending().await;
 
     assert_eq!(prune(&service).await, 3);
@@ -100,7 +100,7 @@ async fn revisions_continue_after_pruning() {
     assert_eq!(database.count(HEAD_REVISION).await, 5);
 
     // They even continue when no event is left.
-    database.move_clock("200 days").await;
+    database.set_clock_offset("200 days").await;
     assert_eq!(prune(&service).await, 2);
     service.pending().await;
     assert_eq!(database.count(HEAD_REVISION).await, 6);
@@ -114,12 +114,12 @@ async fn denial_is_kept_during_its_cooldown() {
     let id = service.hold(call.clone()).await;
     service.decide(id, Decision::Deny).await.unwrap();
 
-    service.database.move_clock("199 days").await;
+    service.database.set_clock_offset("199 days").await;
     assert_eq!(prune(&service).await, 0);
     let outcome = service.require(call).await.unwrap();
     assert!(matches!(outcome, GateOutcome::Denied { .. }), "{outcome:?}");
 
-    service.database.move_clock("201 days").await;
+    service.database.set_clock_offset("201 days").await;
     assert_eq!(prune(&service).await, 2);
     assert_eq!(service.database.count(COUNT_APPROVALS).await, 0);
     let count_denials = "SELECT count(*) FROM approval_authority.denials WHERE namespace <> '*'";
@@ -130,7 +130,7 @@ async fn denial_is_kept_during_its_cooldown() {
 async fn pruning_blocks_no_calls_and_never_runs_concurrently() {
     let service = Service::new().await;
     run_operation(&service).await;
-    service.database.move_clock("91 days").await;
+    service.database.set_clock_offset("91 days").await;
 
     // This transaction stands for another server that is in the middle of pruning.
     let other_server = service.database.connect().await;
@@ -156,7 +156,7 @@ async fn reader_either_continues_without_a_gap_or_gets_an_error() {
     }
     let mut old_positions = positions_after(&service, BEGINNING).await.unwrap();
     let last_old_position = old_positions.pop().unwrap();
-    service.database.move_clock("91 days").await;
+    service.database.set_clock_offset("91 days").await;
     run_operation(&service).await;
 
     // Only a reader that has seen all twelve pruned events can continue.
@@ -168,7 +168,7 @@ async fn reader_either_continues_without_a_gap_or_gets_an_error() {
     assert_eq!(remaining.iter().map(|it| it.revision).collect::<Vec<_>>(), [13, 14, 15]);
 
     // The same holds when no event is left.
-    service.database.move_clock("200 days").await;
+    service.database.set_clock_offset("200 days").await;
     assert_eq!(prune(&service).await, 3);
     assert_eq!(positions_after(&service, BEGINNING).await, Err(Error::CursorExpired));
     assert_eq!(positions_after(&service, remaining[2]).await, Ok(vec![]));
@@ -188,7 +188,7 @@ async fn server_prunes_old_events_and_their_cursors_expire() {
     let cursor_after = first_cursor(&alice, from(WatchStart::Unspecified)).await;
 
     // A new server runs retention at once, instead of within a minute.
-    database.move_clock("91 days").await;
+    database.set_clock_offset("91 days").await;
     let _new_server = ServerBuilder::new(&database.url).start().await;
     database.until_none(COUNT_APPROVALS).await;
 
@@ -239,9 +239,9 @@ async fn log_is_pruned_once_it_is_an_hour_overdue() {
     let retention = SignedDuration::from_hours(24);
     run_operation(&service).await;
 
-    service.database.move_clock("24 hours 30 minutes").await;
+    service.database.set_clock_offset("24 hours 30 minutes").await;
     assert_eq!(service.store.logs_to_prune(retention).await.unwrap().len(), 0);
 
-    service.database.move_clock("25 hours 1 minute").await;
+    service.database.set_clock_offset("25 hours 1 minute").await;
     assert_eq!(service.store.logs_to_prune(retention).await.unwrap().len(), 1);
 }

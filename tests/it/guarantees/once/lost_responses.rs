@@ -183,10 +183,10 @@ async fn idempotency_key_is_valid_for_ten_minutes() {
     let backend = servers.relayed.caller("backend").await;
     assert_consumed(backend.ask(keyed_call("w1")).await, &id);
 
-    servers.database.move_clock("9 minutes 50 seconds").await;
+    servers.database.set_clock_offset("9 minutes 50 seconds").await;
     assert_replayed(backend.ask(keyed_call("w1")).await, &id);
 
-    servers.database.move_clock("10 minutes").await;
+    servers.database.set_clock_offset("10 minutes").await;
     for server in [&servers.relayed, &servers.direct] {
         let result = server.caller("backend").await.ask(keyed_call("w1")).await;
         assert_error(result, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");

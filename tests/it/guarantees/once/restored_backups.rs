@@ -61,7 +61,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     server.caller("backend").await.require_approved(delete_workspace("w1")).await;
 
     // Most backups are older than an approval lasts.
-    backup.move_clock("2 hours").await;
+    backup.set_clock_offset("2 hours").await;
     let printed = begin_restore(&backup).await;
     complete_restore(&backup).await;
     let summary = "a new history in every namespace; open approvals cancelled: 2\n";

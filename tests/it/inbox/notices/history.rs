@@ -32,7 +32,7 @@ async fn notices(reader: &Caller, id: &str) -> Vec<(NoticeKind, bool, String)> {
 async fn denial_outlasts_a_lifted_one() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let denied = alice.deny(&held(&backend, call(1)).await).await.id;
-    database.move_clock("1 hour").await;
+    database.set_clock_offset("1 hour").await;
     let lifted = alice.deny(&held(&backend, call(1)).await).await.id;
     alice.lift(&lifted).await.unwrap();
     assert_eq!(
@@ -47,7 +47,7 @@ async fn reject_in_every_way(fixture: &Fixture, number: u32) {
     alice.revoke(&held(backend, call(number)).await, "Not now").await.unwrap();
     alice.ask_for_change(&held(backend, call(number)).await, "Why?").await;
     alice.deny(&held(backend, call(number)).await).await;
-    database.move_clock("1 hour").await;
+    database.set_clock_offset("1 hour").await;
 }
 
 #[tokio::test]
@@ -167,7 +167,7 @@ async fn actions_notice_stays_if_it_counts_a_denial_that_no_other_notice_names()
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let sibling = alice.deny(&held(&backend, call(2)).await).await.id;
     let own = alice.deny(&held(&backend, call(1)).await).await.id;
-    database.move_clock("1 hour").await;
+    database.set_clock_offset("1 hour").await;
     assert_eq!(
         notices(&alice, &held(&backend, call(1)).await).await,
         [(NoticeKind::DeniedBefore, true, own), (NoticeKind::RecentDenials, true, sibling)]

@@ -214,7 +214,7 @@ async fn only_an_erasure_hides_an_ending_and_only_listers_see_one() {
         notice_from_get(&alice, scene).await;
     }
 
-    database.move_clock("26 hours").await;
+    database.set_clock_offset("26 hours").await;
     for scene in &scenes {
         notice_from_get(&alice, scene).await;
         assert_eq!(elsewhere.get(&scene.id).await.unwrap_err().code(), Code::NotFound);

@@ -193,9 +193,9 @@ async fn erased_request_keeps_its_warning_but_has_no_title() {
     let denied = request_and_deny(&site, deletion("payments-prod")).await;
 
     // A denial cannot be erased during its cooldown.
-    site.database.move_clock("1 hour").await;
+    site.database.set_clock_offset("1 hour").await;
     erase(&site.database, &denied).await;
-    site.database.move_clock("0 hours").await;
+    site.database.set_clock_offset("0 hours").await;
 
     let [page, shown] = views(&site, &preview).await;
     for view in [page, shown, page_for_alice(&site, GROUP_PAGE).await] {

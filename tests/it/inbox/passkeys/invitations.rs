@@ -93,11 +93,11 @@ async fn forged_cancelled_and_expired_invitations_register_nothing() {
     site.run(&["passkeys", "remove", "noor"]).await;
     register(&site, &fields_of(&cancelled)).await.assert_refused("no longer valid");
 
-    site.database.move_clock("23 hours 55 minutes").await;
+    site.database.set_clock_offset("23 hours 55 minutes").await;
     site.prompt("/register", "", &invitation).await;
-    site.database.move_clock("24 hours").await;
+    site.database.set_clock_offset("24 hours").await;
     register(&site, &invitation).await.assert_refused("invitation has expired");
-    site.database.move_clock("0 seconds").await;
+    site.database.set_clock_offset("0 seconds").await;
 
     site.process.write("policy.toml", &policy_text());
     site.process.signal(nix::sys::signal::Signal::SIGHUP);
@@ -132,9 +132,9 @@ async fn service_password_cannot_add_or_remove_a_passkey() {
     };
     assert!(!register("encode(invitation_hash, 'hex')").await, "the hash is not the secret");
     let secret = format!("'{}'", invitation[1].1);
-    site.database.move_clock("24 hours").await;
+    site.database.set_clock_offset("24 hours").await;
     assert!(!register(&secret).await, "expired");
-    site.database.move_clock("0 seconds").await;
+    site.database.set_clock_offset("0 seconds").await;
     assert!(register(&secret).await);
     assert!(!register(&secret).await, "a key cannot be replaced");
 }

@@ -65,9 +65,9 @@ async fn challenge_works_once_on_any_server_and_for_one_origin() {
     replayed.assert_refused("already used");
 
     let signed = signed_login(&site, &mut phone).await;
-    site.database.move_clock("5 minutes").await;
+    site.database.set_clock_offset("5 minutes").await;
     site.post("/login", "", &signed).await.assert_refused("prompt has expired");
-    site.database.move_clock("0 seconds").await;
+    site.database.set_clock_offset("0 seconds").await;
     assert!(site.post("/login", "", &signed).await.cookie.is_some(), "the counter may stay 0");
     assert_eq!(site.count("sessions").await, 3);
 }

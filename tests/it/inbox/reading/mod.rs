@@ -422,7 +422,7 @@ async fn requests_expire_by_the_clock_of_the_database() {
 "#;
     let site = OidcInbox::with_policy(rules).await;
     // The server's clock is ahead.
-    site.database.move_clock("-25 minutes").await;
+    site.database.set_clock_offset("-25 minutes").await;
     let page = format!("/approvals/{}", site.request("w1", "wipe").await);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/").await, &["1 request to review", "19 min left"], &[]);

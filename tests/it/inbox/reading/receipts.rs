@@ -31,7 +31,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     check(&carol.read(&format!("/approvals/{denied}")).await, &link, &[]);
     check(&carol.read(&page).await, &["Approve once"], &link);
 
-    site.database.move_clock("2 hours").await;
+    site.database.set_clock_offset("2 hours").await;
     let escalated =
         "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
     site.database.until_count(escalated, 1..).await;

@@ -47,7 +47,7 @@ impl Fixture {
         assert_success(&run(psql).await);
         let offset = "SELECT extract(epoch FROM max(event_time) - clock_timestamp())::bigint + 60
             FROM approval_authority.events";
-        database.move_clock(&format!("{} seconds", database.count(offset).await)).await;
+        database.set_clock_offset(&format!("{} seconds", database.count(offset).await)).await;
         database
     }
 

@@ -23,7 +23,7 @@ async fn closed_approval() -> Service {
     service
 }
 
-/// Unlike [`Database::move_clock`], which stands for time that passes everywhere.
+/// Unlike [`Database::set_clock_offset`], which stands for time that passes everywhere.
 async fn skew_clock(database: &Database, ahead: &str) {
     let update = format!("UPDATE public.skew SET ahead = '{ahead}'");
     database.execute(&update).await;
@@ -42,7 +42,7 @@ async fn nothing_is_pruned_while_the_database_clock_is_far_ahead() {
     assert_eq!(database.count(EVENTS).await, 2);
 
     skew_clock(&database, "50 minutes").await;
-    database.move_clock("100 days").await;
+    database.set_clock_offset("100 days").await;
     assert_eq!(store.prune_log(&namespace, RETENTION).await.unwrap(), 2);
 }
 
@@ -67,10 +67,10 @@ async fn lease_from_a_clock_that_was_ahead_is_over() {
     let store = database.store();
     let can_take =
         async || store.deliveries().take_endpoint("hook", false).await.unwrap().is_some();
-    database.move_clock("100 days").await;
+    database.set_clock_offset("100 days").await;
     assert!(can_take().await);
-    database.move_clock("0").await;
+    database.set_clock_offset("0").await;
     assert!(can_take().await);
-    database.move_clock("-40 seconds").await;
+    database.set_clock_offset("-40 seconds").await;
     assert!(!can_take().await, "a small correction ends no lease");
 }

@@ -162,10 +162,10 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     backend.require("w2", "delete_workspace").await;
     without.stop().await;
     let owner = database.connect().await;
-    database.move_clock("25 hours").await;
+    database.set_clock_offset("25 hours").await;
     let cut = "SELECT approval_authority.prune_log('default', 86400000, 1000)";
     assert_eq!(owner.query_one(cut, &[]).await.unwrap().get::<_, i64>(0), 2);
-    database.move_clock("0 hours").await;
+    database.set_clock_offset("0 hours").await;
 
     let mut server = endpoint.server(&database.url).await;
     let admin = server.admin().await;

@@ -77,7 +77,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     assert_eq!(event["type"], "EVENT_TYPE_REQUESTED");
     assert_eq!(program.next().await.json()["type"], "EVENT_TYPE_ESCALATED");
 
-    database.move_clock("61 minutes").await;
+    database.set_clock_offset("61 minutes").await;
     let message = above.next().await.json();
     assert!(message["text"].as_str().unwrap().contains("Delete workspace w1"), "{message}");
     let reminder = team.next().await.json().to_string();

@@ -321,7 +321,7 @@ async fn wait_after_410_or_retry_after_outlasts_a_restart_but_not_an_hour() {
             backend.in_namespace("other").require(workspace, "delete_workspace").await;
             assert_eq!(next_workspace(&mut receiver).await, workspace);
         }
-        database.move_clock(clock).await;
+        database.set_clock_offset(clock).await;
         for workspace in ["stuck", "later"] {
             assert_eq!(next_workspace(&mut receiver).await, workspace);
         }

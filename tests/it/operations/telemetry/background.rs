@@ -133,7 +133,7 @@ async fn a_round_does_not_count_if_an_approval_is_still_due() {
     let holder = other.transaction().await.unwrap();
     let lock = format!("SELECT FROM approval_authority.approvals WHERE id = '{held}' FOR UPDATE");
     holder.execute(&lock, &[]).await.unwrap();
-    service.database.move_clock("8 days").await;
+    service.database.set_clock_offset("8 days").await;
     let mut process = ServerBuilder::new(&service.database.url).spawn().await;
     let admin = process.admin().await;
     process.logs("cannot update a due approval").await;
@@ -147,7 +147,7 @@ async fn a_round_does_not_count_if_an_approval_is_still_due() {
 async fn a_round_does_not_count_if_one_log_failed() {
     let service = Service::new().await;
     service.pending().await;
-    service.database.move_clock("121 days").await;
+    service.database.set_clock_offset("121 days").await;
     let owner = service.database.connect().await;
 
     let may = async |word: &str, to: &str| {

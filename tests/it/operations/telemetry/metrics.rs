@@ -134,10 +134,10 @@ async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
         asked.push(backend.require_pending_id(workspace, "delete_workspace").await);
     }
 
-    database.move_clock("20 minutes").await;
+    database.set_clock_offset("20 minutes").await;
     alice.approve(&asked[0]).await;
     backend.require("w1", "delete_workspace").await;
-    database.move_clock("50 minutes").await;
+    database.set_clock_offset("50 minutes").await;
     alice.deny(&asked[1]).await;
     alice.deny(&asked[2]).await;
 

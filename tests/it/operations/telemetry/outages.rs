@@ -96,7 +96,7 @@ async fn full_disk_is_reported_to_callers_and_in_status() {
 #[tokio::test]
 async fn server_reports_clock_skew() {
     let database = Database::new().await;
-    database.move_clock("1 minute").await;
+    database.set_clock_offset("1 minute").await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     process.logs(" s behind the database's").await;

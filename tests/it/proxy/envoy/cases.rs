@@ -127,13 +127,13 @@ async fn denial_blocks_the_budget_for_a_path_variant_of_the_request() {
     assert_eq!(refund(plain).await.status, 200);
     let held = refund(plain).await.id();
 
-    database.move_clock("6 minutes").await;
+    database.set_clock_offset("6 minutes").await;
     let open = refund(reordered).await;
     assert_eq!(open.outcome(), HELD, "a request is open");
 
     alice.deny(&held).await;
     // The other request has expired, and the block has ten minutes left.
-    database.move_clock("24 hours 11 minutes").await;
+    database.set_clock_offset("24 hours 11 minutes").await;
     assert_eq!(refund(reordered).await.outcome(), HELD);
     assert_eq!(backend.executed().len(), 1);
 }
@@ -182,7 +182,7 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     };
 
     alice.deny(&refund("?note=1").await.id()).await;
-    database.move_clock("1 hour").await;
+    database.set_clock_offset("1 hour").await;
 
     alice.approve(&refund("?dry_run=true").await.id()).await;
     assert_eq!(refund("?dry_run=true").await.status, 200);
@@ -228,7 +228,7 @@ async fn budget_allows_no_path_variant_of_a_held_or_denied_request(front: Front)
     for (workspace, outcome) in PATH_VARIANTS.iter().zip(["403 denied", "403 denied", HELD, HELD]) {
         assert_eq!(refund(&api, workspace).await.outcome(), outcome, "{workspace}");
     }
-    api.database.move_clock("12 hours").await;
+    api.database.set_clock_offset("12 hours").await;
     assert_eq!(refund(&api, "w1.csv").await.outcome(), HELD, "the block outlasts the cooldown");
     assert_eq!(refund(&api, "w2.json").await.status, 200);
 }
