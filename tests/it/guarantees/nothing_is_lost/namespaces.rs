@@ -36,7 +36,8 @@ async fn hundred_watched_namespaces_share_one_poll_and_one_listener() {
     let viewer = server.caller("viewer").await;
     let namespaces: Vec<_> = (0..100).map(|number| format!("org-{}", number * 100 + 1)).collect();
 
-    let subscribers = namespaces.iter().cloned().map(async |namespace: String| {
+    let subscribers = namespaces.iter().map(async |namespace| {
+        let namespace = namespace.clone();
         let request = WatchApprovalsRequest { namespace, ..from(WatchStart::Unspecified) };
         let mut stream = viewer.watch(request).await.unwrap();
         (vec![next(&mut stream).await], stream)

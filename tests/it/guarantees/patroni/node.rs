@@ -113,7 +113,7 @@ postgresql:
         self.unplug();
         signal(&self.processes(), Signal::SIGKILL);
         let mut patroni = self.patroni.lock();
-        patroni.take().unwrap();
+        patroni.take().unwrap().wait().unwrap();
     }
 
     /// The machine starts again after its death.
