@@ -2,6 +2,7 @@
 
 use std::{
     ops::Deref,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -18,7 +19,11 @@ use futures_util::{
     future::BoxFuture,
     stream::{BoxStream, FuturesUnordered, StreamExt, poll_fn},
 };
-use tokio::sync::OwnedSemaphorePermit;
+use parking_lot::Mutex;
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, timeout_at},
+};
 use tokio_postgres::{
     AsyncMessage, Client, Config, NoTls, Row, Socket,
     config::{SslMode, TargetSessionAttrs},
@@ -100,6 +105,8 @@ pub(crate) struct Lease {
     is_broken: AtomicBool,
     /// How many reads were sent. It shows whether the end of a snapshot has overtaken one.
     pub(super) sent_reads: AtomicUsize,
+    /// When a step of a read last began or ended. See [`Self::read_step`].
+    last_progress: Mutex<Instant>,
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
@@ -112,6 +119,7 @@ impl Lease {
             connection: Some(connection),
             is_broken: AtomicBool::new(false),
             sent_reads: AtomicUsize::new(0),
+            last_progress: Mutex::new(Instant::now()),
             _permits: permits,
         }
     }
@@ -141,9 +149,9 @@ impl Lease {
         parameters: &'a [&(dyn ToSql + Sync)],
     ) -> BoxFuture<'a, Result<Row, StoreError>> {
         Box::pin(async move {
-            let statement = self.with_timeout(self.prepare_cached(statement)).await?;
+            let statement = self.read_step(pin!(self.prepare_cached(statement))).await?;
             self.sent_reads.fetch_add(1, Ordering::Relaxed);
-            self.with_timeout(self.query_one(&statement, parameters)).await
+            self.read_step(pin!(self.query_one(&statement, parameters))).await
         })
     }
 
@@ -165,6 +173,25 @@ impl Lease {
         work: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, StoreError>> {
         self.run_with_timeout(STATEMENT_TIMEOUT, work)
+    }
+
+    /// Waits for a read to be prepared or executed, until the connection has been silent for
+    /// `STATEMENT_TIMEOUT`. So a pipelined read is not charged for the statements before it.
+    pub(super) async fn read_step<T, E: Into<StoreError>>(
+        &self,
+        mut step: Pin<&mut impl Future<Output = Result<T, E>>>,
+    ) -> Result<T, StoreError> {
+        *self.last_progress.lock() = Instant::now();
+        loop {
+            let progress = *self.last_progress.lock();
+            if let Ok(result) = timeout_at(progress + STATEMENT_TIMEOUT, step.as_mut()).await {
+                *self.last_progress.lock() = Instant::now();
+                return result.map_err(|error| self.mark_failed(error.into()));
+            }
+            if *self.last_progress.lock() == progress {
+                return Err(self.mark_timed_out());
+            }
+        }
     }
 
     /// Waits for pipelined statements, no longer than `PIPELINE_TIMEOUT`.

@@ -33,23 +33,26 @@ impl Lease {
         statement: &'a str,
         parameters: &'a [&(dyn ToSql + Sync)],
     ) -> BoxFuture<'a, Result<Vec<Row>, StoreError>> {
-        let query = async move {
-            let statement = self.prepare_cached(statement).await?;
-            self.sent_reads.fetch_add(1, Ordering::Relaxed);
-            let mut stream = pin!(self.query_raw(&statement, parameters.iter().copied()).await?);
-            let mut rows = Vec::new();
-            let mut bytes = 0;
-            while let Some(row) = stream.try_next().await? {
-                bytes += row.raw_size_bytes();
-                if bytes <= max_bytes {
-                    rows.push(row);
-                }
-            }
-            Ok::<_, StoreError>((rows, bytes))
-        };
         // Boxed for the same reason as `Store::checkout`.
         Box::pin(async move {
-            let (rows, bytes) = self.with_timeout(query).await?;
+            let statement = self.read_step(pin!(self.prepare_cached(statement))).await?;
+            self.sent_reads.fetch_add(1, Ordering::Relaxed);
+
+            let query = pin!(async {
+                let stream = self.query_raw(&statement, parameters.iter().copied()).await?;
+                let mut stream = pin!(stream);
+                let mut rows = Vec::new();
+                let mut bytes = 0;
+                while let Some(row) = stream.try_next().await? {
+                    bytes += row.raw_size_bytes();
+                    if bytes <= max_bytes {
+                        rows.push(row);
+                    }
+                }
+                Ok::<_, StoreError>((rows, bytes))
+            });
+            let (rows, bytes) = self.read_step(query).await?;
+
             if bytes <= max_bytes { Ok(rows) } else { Err(StoreError::TooLarge) }
         })
     }
