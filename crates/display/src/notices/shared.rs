@@ -17,8 +17,8 @@ pub struct SharedNotice<'a> {
 }
 
 impl SharedNotice<'_> {
-    /// `This warning concerns 19 pending requests in ops.` `workspace` formats and escapes an id and
-    /// a display name.
+    /// `This warning concerns 19 pending requests in ops.` `workspace` formats and escapes an id
+    /// and a display name.
     pub fn applies_to(&self, workspace: fn(&str, &str) -> String) -> String {
         let first = self.first_request;
         let workspace = workspace(&first.workspace_id, first.workspace_name());

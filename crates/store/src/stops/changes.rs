@@ -80,8 +80,8 @@ pub struct StopChanges {
 
 impl Store {
     /// The stops that have changed since a version. The result is complete without `since`, or if
-    /// the database has pruned that version, or lost it in a failover or a restore. A reason of more
-    /// than 200 characters is cut, and ends with an ellipsis.
+    /// the database has pruned that version, or lost it in a failover or a restore. A reason of
+    /// more than 200 characters is cut, and ends with an ellipsis.
     ///
     /// This is a server's poll, so it also fails if the database is read-only, has row-level
     /// security or the marker of a new history, or lacks this server's latest commit.
