@@ -52,8 +52,8 @@ impl ApprovalService {
         Ok(status)
     }
 
-    /// The oldest stops that refuse the caller's requests, or that it may list. It returns one more
-    /// than [`MAX_STOPS`], if there are so many.
+    /// The oldest stops that refuse the caller's requests, or that the caller may list. Returns at
+    /// most one more than [`MAX_STOPS`].
     async fn stops_for(
         &self,
         caller: &Caller,

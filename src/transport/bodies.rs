@@ -117,7 +117,8 @@ struct CountedResponse {
 type NextFrame = Option<Result<http_body::Frame<Bytes>, Status>>;
 
 impl CountedResponse {
-    /// The transport drops the result after it has sent it. It may drop the body much earlier.
+    /// The transport drops the returned bytes once they are sent, but may drop the body much
+    /// earlier.
     fn count(&mut self, bytes: Bytes) -> Bytes {
         self.length += bytes.len();
         let reserved = self.slot.charge(bytes.len());

@@ -290,8 +290,8 @@ impl CallSlot {
     }
 
     /// Whether the server may have to reset this call to free a response of this many bytes. A
-    /// smaller response fits the flow control window of any real client, and its end should share a
-    /// packet with it.
+    /// smaller response is within any real client's flow control window, and should be sent in the
+    /// same packet as its trailers.
     pub(super) fn must_stay_resettable(&self, response_bytes: usize) -> bool {
         self.holder.task.is_some() && self.counted(response_bytes) > 0
     }

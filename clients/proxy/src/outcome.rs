@@ -12,7 +12,7 @@ use super::{
     result::{BackendOutcome, is_completed},
 };
 
-/// What a request reveals about the place of its result.
+/// A request's protocol, which determines the part of the response that holds the result.
 #[derive(Clone, Copy)]
 pub(super) struct Protocol {
     pub(super) kind: CallKind,

@@ -37,7 +37,7 @@ pub(super) struct Ending {
 enum Progress {
     Open,
     Complete,
-    /// It has failed. hyper then lets it end like a complete one.
+    /// The body has failed. After the error, hyper reports the same end as for a complete body.
     BrokenOff,
 }
 

@@ -1,8 +1,8 @@
 //! Tells apart the requests of a list that have the same title.
 //!
-//! A requester chooses its parameters, so it can make a harmless difference win over the one that
-//! matters. The text therefore always says if there is more: an ellipsis marks each cut, and the
-//! other parameters that differ are counted. A redacted value appears as its hash.
+//! A requester chooses the parameters, and so can make a row show a harmless difference instead of
+//! the important one. The text therefore always says if there is more: an ellipsis marks each cut,
+//! and the other parameters that differ are counted. A redacted value appears as its hash.
 
 use std::{
     cmp::Reverse,

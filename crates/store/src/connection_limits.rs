@@ -36,8 +36,8 @@ pub(crate) struct ConnectionLimits {
 
     /// Keeps one principal's lists and streams from delaying those of others.
     reads_by_principal: Arc<Shares<Principal>>,
-    /// Keeps one principal's lookups from delaying those of others. They are separate from its
-    /// reads, so that a decision never waits behind a list.
+    /// Keeps one principal's lookups from delaying other principals' lookups. Lookups and reads
+    /// have separate permits, so that a decision never waits behind a list.
     lookups_by_principal: Arc<Shares<Principal>>,
     /// Lets only a few of a principal's streams queue for its connections. After a restart,
     /// thousands catch up at once, and its lists would time out behind them.
@@ -110,8 +110,8 @@ impl ConnectionLimits {
         Self { caller_reads: Some(self.stats_reads.clone()), ..self.clone() }
     }
 
-    /// Limits for reads that serve many callers, and so must not wait behind one of them. Those
-    /// that are not lookups count as one principal's.
+    /// Limits for reads that serve many callers, and so must not wait behind any one caller. Except
+    /// for lookups, these reads count as the reads of one principal.
     pub(crate) fn for_shared_reads(&self) -> Self {
         Self { caller_lookups: None, ..self.for_extension() }
     }

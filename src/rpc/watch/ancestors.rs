@@ -1,8 +1,8 @@
 //! The ancestors of a subscriber's workspaces. Their stops apply to it too, and their moves change
 //! which stops apply.
 //!
-//! A stream reads its ancestors at the first stop or move that may be about one. From then on, only
-//! their own stops and moves wake it, and each of those makes it read them again.
+//! A stream reads its ancestors at the first stop or move that may concern an ancestor. From then
+//! on, only an ancestor's stop or move wakes the stream, which then reads the ancestors again.
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
@@ -28,11 +28,12 @@ const MAX_QUEUED_PATHS: usize = 8;
 
 pub(super) struct Ancestors {
     watched: StopFilter,
-    /// Set if the filter names a workspace outside the subscriber's roles. A stream must not reveal
-    /// where that workspace is, so it gets each move that may have taken it out of sight: those out
-    /// of the roles' subtrees, and those of the roles' ancestors in here.
+    /// Set if the filter names a workspace outside the subscriber's roles, and holds the ancestors
+    /// of the roles' workspaces. A stream must not reveal where the named workspace is. So the
+    /// stream gets every move that may have hidden the workspace: each move out of the roles'
+    /// subtrees, and each move of these ancestors.
     hidden: Option<StopFilter>,
-    /// They were read after this revision had been committed.
+    /// The ancestors were read after this revision had been committed.
     revision: i64,
 }
 

@@ -8,8 +8,8 @@ use approval_core::error::Error;
 use super::filter::EventFilter;
 use crate::transport::limits::{CallSlot, ReservedMemory};
 
-/// The memory of an id beyond its text: the header and padding of its allocation, its place in the
-/// filter, and its topic in the subscription and in the feed's index.
+/// The memory that an id needs in addition to its text: the allocation's header and padding, an
+/// entry in the filter, and a topic in both the subscription and the feed's index.
 const ID_OVERHEAD_BYTES: usize = 128;
 
 pub(super) struct FilterMemory {

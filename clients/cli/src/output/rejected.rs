@@ -12,8 +12,8 @@ use super::{
 };
 use crate::authority::Authority;
 
-/// Reads each request once. One that was erased, or that cannot be read, gets no title: the server
-/// has sent the warnings, so a failure here must not prevent a decision.
+/// Reads each request once. An erased or unreadable request gets no title. The server has already
+/// sent the warnings, so a failure here must not prevent a decision.
 pub(crate) async fn read_titles(
     authority: &Authority,
     approval: &Approval,

@@ -124,7 +124,7 @@ fn content_length(headers: &HeaderMap) -> Option<u64> {
 /// that, the result is unknown.
 pub struct ResponseBody<B: Body> {
     inner: B,
-    /// What `inner` returned when the layer checked whether it was already complete.
+    /// The frame that the layer read from `inner` to check whether the body was already complete.
     read_ahead: Option<NextFrame<B>>,
     /// The bytes that `inner` still has to yield, if its length is known.
     remaining_bytes: Option<u64>,
@@ -151,8 +151,8 @@ impl<B: Body + Unpin> ResponseBody<B> {
         if self.remaining_bytes == Some(0) || self.inner.is_end_stream() {
             self.finish();
         } else if exact_size.is_some() {
-            // A body in memory is complete even if its client never reads it. Only reading it
-            // distinguishes it from a stream of known length.
+            // A body in memory is complete even if the client never reads it. The layer must poll
+            // the body to distinguish it from a stream of known length.
             if let Poll::Ready(next) = self.poll_inner(&mut Context::from_waker(Waker::noop())) {
                 self.read_ahead = Some(next);
             }

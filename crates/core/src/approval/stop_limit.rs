@@ -14,7 +14,7 @@ pub const MAX_ACTIVE_STOPS: u32 = 1_000;
 #[derive(Clone, Debug, Default)]
 pub struct ExistingStops {
     /// The namespace's permanent stop, or else the principal's active stop with the same workspace
-    /// and requester. Among several, it is the one with the same reason, if there is one.
+    /// and requester. If several stops match, a stop with the same reason is preferred.
     pub similar: Option<Stop>,
     /// The principal's active stops in the namespace, including those that its moves created.
     pub active_count: u32,

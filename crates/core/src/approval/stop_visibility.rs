@@ -70,7 +70,7 @@ impl StopEvent {
     }
 }
 
-/// What a reader learns when an ancestor of its workspaces moves.
+/// The move of an ancestor, as reported to a reader of the workspaces below that ancestor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AncestorMove {
     pub workspace_id: WorkspaceId,

@@ -14,7 +14,7 @@ use crate::{
     workspaces::{NamedPaths, named_paths},
 };
 
-/// Selects the facts to read. Whatever is empty or already known costs no statement.
+/// Selects the facts to read. No statement is sent for an empty list or a known fact.
 #[derive(Default)]
 pub struct FactsQuery<'a> {
     /// The workspaces whose paths are read.

@@ -48,9 +48,10 @@ SELECT b.id FROM below AS b WHERE b.depth > 0 ORDER BY b.depth DESC"
 /// So many of the largest workspaces take about 2 MB.
 const FETCH: &str = "FETCH /* fetch_descendants() */ 512 FROM descendants";
 
-/// What a change needs to know about a subtree before it is decided.
+/// The facts about a subtree that the rules need to decide a change.
 pub(super) struct Summary {
-    /// Its path shows the subtree's height. It is the root if that has no children.
+    /// A deepest descendant, whose path gives the subtree's height. The root, if it has no
+    /// children.
     pub(super) deepest: WorkspaceId,
     /// A child of the root that is not deleted. All descendants of a tombstone are tombstones.
     pub(super) live_child: Option<WorkspaceId>,

@@ -1,4 +1,4 @@
-//! What a change does to each workspace of a subtree.
+//! The effect of a change on each workspace of a subtree.
 
 use approval_api::names::{Principal, WorkspaceId};
 use jiff::Timestamp;
