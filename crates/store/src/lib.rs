@@ -52,7 +52,8 @@ pub mod views;
 pub mod workspaces;
 
 use client::{
-    connection::{Connection, Connector, Lease},
+    connection::{Connection, Connector},
+    lease::Lease,
     url::Url,
 };
 use connection_limits::{ConnectionLimits, Permits};

@@ -3,6 +3,7 @@
 pub(super) mod connection;
 mod credentials;
 pub(crate) mod generation;
+pub(super) mod lease;
 pub mod libpq;
 mod libpq_options;
 pub mod pooler;
