@@ -129,7 +129,8 @@ mod tests {
     async fn a_connection_is_closed_if_a_response_is_not_read_in_time() {
         const LIMIT: Duration = Duration::from_secs(60);
         let connections = Connections::new(2);
-        let [reads, stalls] = [(); 2].map(|()| connections.slot().unwrap());
+        let reads = connections.slot().unwrap();
+        let stalls = connections.slot().unwrap();
         let unread = UnreadTracker::new(LIMIT);
         let closing = unread.clone();
         let _closing = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {
@@ -157,7 +158,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn connection_is_closed_only_if_an_aborted_stream_keeps_its_bytes() {
         let connections = Connections::new(2);
-        let [frees, keeps] = [(); 2].map(|()| connections.slot().unwrap());
+        let frees = connections.slot().unwrap();
+        let keeps = connections.slot().unwrap();
         let is_closed = || [&frees, &keeps].map(|slot| slot.connection().closing().is_cancelled());
         let unread = UnreadTracker::new(Duration::from_secs(60));
         let (task, _) = AbortHandle::new_pair();

@@ -102,7 +102,8 @@ fn unknown_content_is_reported_and_covered() {
         (any("x/other.Type", b"secret"), any("x/other.Type", b"other"), "the type of an Any"),
         (varint(8, 7), varint(8, 8), "a value of shop.v1.Mode"),
     ] {
-        assert_eq!(Vec::from_iter(decoded(&one, &[]).unwrap().unknown), [expected]);
+        let unknown: Vec<_> = decoded(&one, &[]).unwrap().unknown.into_iter().collect();
+        assert_eq!(unknown, [expected]);
         assert_ne!(json(&one), json(&other), "{expected}");
         assert!(!json(&one).contains("secret"));
     }

@@ -202,7 +202,8 @@ impl Browser {
             return text;
         })";
         let text = self.run(script).await;
-        Vec::from_iter(text.as_str().unwrap().split_ascii_whitespace()).join(" ")
+        let words: Vec<_> = text.as_str().unwrap().split_ascii_whitespace().collect();
+        words.join(" ")
     }
 
     /// Saves a picture of the page for people to look at, if the environment names a directory for
