@@ -212,6 +212,7 @@ impl Watch {
                 tokio::task::consume_budget().await;
             }
 
+            let bookmark_due = self.bookmark_due();
             let logged = tokio::select! {
                 biased;
                 () = draining.cancelled(), if !self.subscription.is_draining() => {
@@ -222,12 +223,20 @@ impl Watch {
                     self.renew_permissions()?;
                     continue;
                 }
-                () = tokio::time::sleep_until(self.next_bookmark) => {
-                    return Ok(self.bookmark(false));
-                }
+                () = bookmark_due => return Ok(self.bookmark(false)),
                 logged = self.subscription.next() => logged?,
             };
             self.unfiltered = Some(logged);
+        }
+    }
+
+    /// Completes at the time of the next bookmark, or when the read that is then running has ended.
+    fn bookmark_due(&self) -> impl Future<Output = ()> + use<> {
+        let time = self.next_bookmark;
+        let between_reads = self.subscription.between_reads();
+        async move {
+            tokio::time::sleep_until(time).await;
+            between_reads.await;
         }
     }
 

@@ -319,6 +319,11 @@ impl TestServer {
         until_some("the server has started", async || self.service.get().cloned()).await
     }
 
+    /// Identifies callers for [`Self::service`].
+    pub fn sign_in(&self) -> SignIn {
+        SignIn::new(self.access.subscribe())
+    }
+
     /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.
     pub async fn reload(&self, policy: &str, tokens: &str) {
         let old = self.access.send_replace(access(policy, tokens, Issuers::default()));

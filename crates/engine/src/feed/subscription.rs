@@ -7,7 +7,7 @@ use approval_store::{
     Store,
     log::{Log, Position, events::LoggedEvent},
 };
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
 use super::{
@@ -43,6 +43,8 @@ pub struct Subscription {
     awaited: Option<Ticket>,
     end: End,
     page_size: i64,
+    /// Locked while a page is being read from the table.
+    reading: Arc<Mutex<()>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +86,7 @@ impl Subscription {
             position: after,
             end: End::Never,
             page_size: MIN_PAGE_SIZE,
+            reading: Arc::default(),
         }
     }
 
@@ -113,6 +116,14 @@ impl Subscription {
                 Next::End => return Err(Error::Draining),
             }
         }
+    }
+
+    /// Completes when no page is being read. A timer that cancels [`Self::next`] should wait for
+    /// this. Otherwise, in a queue that is longer than the timer, every subscriber is cancelled
+    /// just after it gets its connection.
+    pub fn between_reads(&self) -> impl Future<Output = ()> + use<> {
+        let reading = self.reading.clone();
+        async move { drop(reading.lock().await) }
     }
 
     /// The furthest position that does not pass an undelivered event.
@@ -190,6 +201,8 @@ impl Subscription {
     async fn read_table(&mut self, tail: &Arc<Tail>) -> Result<Next, Error> {
         let store = self.store.clone();
         let reader = store.log_reader().await?;
+        let _reading = self.reading.clone().lock_owned().await;
+
         let generation = {
             let mut state = tail.state();
             match self.advance(&mut state) {

@@ -2,16 +2,23 @@
 
 use std::time::Duration;
 
+use approval_api::names::Namespace;
 use approval_client::proto::{
     EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     watch_approvals_response::Message,
 };
+use approval_service::rpc::watch::{WatchQuery, start as start_watch};
 use futures_util::future::try_join_all;
-use tokio::{sync::watch, time::sleep};
+use jiff::Timestamp;
+use tokio::{
+    sync::watch,
+    time::{self, Instant, sleep, sleep_until},
+};
 
 use super::Stream;
 use crate::{
     fixture::Fixture,
+    guarantees::support::HeldLock,
     harness::Caller,
     requests::write_secret,
     rng::seeded_rng,
@@ -25,6 +32,12 @@ const STREAMS: usize = 60;
 
 /// The time between the starts of two streams, so that their bookmarks are due one after the other.
 const START_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The server's interval between bookmarks.
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
+
+const BLOCKED_PAGE_READS: &str = "SELECT count(*) FROM pg_stat_activity
+    WHERE datname = current_database() AND wait_event_type = 'Lock' AND query LIKE '%read_pages%'";
 
 /// Each stream gets one event while the bookmarks are due. Some events come before their stream's
 /// bookmark, and some after it.
@@ -89,6 +102,41 @@ async fn stream_without_events_resumes_from_its_bookmark_on_another_server() {
     backend.require_pending(write_secret("w2")).await;
     let resumed = events(&other_server.caller("viewer").await, after(&history[1].cursor), 1).await;
     assert_eq!(resumed[0].revision, 2);
+}
+
+/// Regression: once streams queued for longer than the bookmarks' interval, each one's read was
+/// cancelled just after it had started, and none caught up.
+#[tokio::test]
+#[ignore = "slow"]
+async fn bookmark_does_not_cancel_a_read_that_has_started() {
+    let Fixture { database, backend, viewer, .. } = Fixture::new().await;
+    backend.require_pending(write_secret("w1")).await;
+    let cursor = next(&mut viewer.watch(from(WatchStart::Oldest)).await.unwrap()).await.cursor;
+
+    // This server has no event in its cache.
+    let server = ServerBuilder::new(&database.url).start().await;
+    let service = server.service().await;
+    let draining = service.draining();
+    let caller = server.sign_in().holder_of("viewer-token-for-tests", Timestamp::now()).await;
+    let query = WatchQuery::after(Namespace::default_namespace(), cursor);
+    let mut stream = start_watch(&service, caller.unwrap(), query).await.unwrap();
+    assert!(!stream.next(&draining).await.unwrap().is_event());
+    let bookmark_time = Instant::now() + BOOKMARK_INTERVAL;
+
+    // The read starts late, so that the bookmark is due before the read can time out.
+    let lead = Duration::from_secs(4);
+    sleep_until(bookmark_time - lead).await;
+    let lock = HeldLock::on_table(&database, "approvals").await;
+    let release_after_the_bookmark_is_due = async {
+        database.until_count(BLOCKED_PAGE_READS, 1..).await;
+        time::pause();
+        time::advance(bookmark_time.saturating_duration_since(Instant::now())).await;
+        time::resume();
+        lock.release().await;
+    };
+    let (message, ()) = tokio::join!(stream.next(&draining), release_after_the_bookmark_is_due);
+
+    assert!(message.unwrap().is_event());
 }
 
 fn is_bookmark(response: &WatchApprovalsResponse) -> bool {
