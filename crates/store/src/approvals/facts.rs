@@ -64,8 +64,8 @@ impl Store {
             }
         };
 
-        // The history comes last, because it takes longest, and a statement's timeout includes its
-        // wait for the earlier ones.
+        // A cancelled page must not leave these statements to the connection's next user.
+        lease.mark_broken();
         let (now, paths, last_approved, history) = tokio::try_join!(
             biased;
             now,
@@ -73,6 +73,8 @@ impl Store {
             last_approved,
             history::read(&lease, namespace, &query.pending, query.max_quote_chars),
         )?;
+        lease.mark_healthy();
+
         Ok(Facts { now, paths, history, last_approved })
     }
 }

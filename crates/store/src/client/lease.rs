@@ -53,11 +53,11 @@ impl Lease {
     }
 
     /// The connection will be closed, not returned to the pool, if the lease ends now.
-    pub(super) fn mark_broken(&self) {
+    pub(crate) fn mark_broken(&self) {
         self.is_broken.store(true, Ordering::Release);
     }
 
-    pub(super) fn mark_healthy(&self) {
+    pub(crate) fn mark_healthy(&self) {
         self.is_broken.store(false, Ordering::Release);
     }
 
@@ -105,7 +105,7 @@ impl Lease {
 
     /// Waits for a read to be prepared or executed, until the connection has been silent for
     /// `STATEMENT_TIMEOUT`. So a pipelined read is not charged for the statements before it.
-    pub(super) async fn read_step<T, E: Into<StoreError>>(
+    pub(crate) async fn read_step<T, E: Into<StoreError>>(
         &self,
         mut step: Pin<&mut impl Future<Output = Result<T, E>>>,
     ) -> Result<T, StoreError> {

@@ -3,6 +3,7 @@
 use std::{
     mem,
     ops::Deref,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -230,7 +231,7 @@ impl Transaction {
 
         let rollback = async {
             let sent_before = self.sent_reads.load(Ordering::Relaxed);
-            self.pipelined(self.batch_execute("ROLLBACK")).await.map(|()| sent_before)
+            self.read_step(pin!(self.batch_execute("ROLLBACK"))).await.map(|()| sent_before)
         };
         let (read, sent_before) = tokio::join!(biased; reads, rollback);
         let read = read?;

@@ -1,6 +1,9 @@
 //! The log of each namespace: its lock, its epoch and its oldest and newest revisions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+};
 
 use approval_api::names::Namespace;
 use approval_core::{approval::ApprovalKey, error::Error};
@@ -187,8 +190,10 @@ pub(super) async fn acquire_locks(
     statement: &Statement,
     namespaces: &[&str],
 ) -> Result<BTreeSet<Namespace>, StoreError> {
+    let rows = tx.read_step(pin!(tx.query(statement, &[&namespaces]))).await?;
+
     let mut locked = BTreeSet::new();
-    for row in &tx.query(statement, &[&namespaces]).await? {
+    for row in &rows {
         let columns = Columns::of(row);
         let namespace = columns.parse("namespace", Namespace::parse)?;
         check_durability(columns.get("fsync")?, columns.get("synchronous_commit")?)?;
@@ -291,7 +296,7 @@ pub(super) async fn lock_and_read_heads(
     // Not `try_join!`: a lock timeout fails both statements, and only the first error says why.
     let (locked, read) = tokio::join!(
         biased;
-        tx.with_timeout(acquire_locks(tx, &lock_logs, &sorted)),
+        acquire_locks(tx, &lock_logs, &sorted),
         heads_and_time(tx, &sorted),
     );
     let has_all_locks = locked?.len() == sorted.len();

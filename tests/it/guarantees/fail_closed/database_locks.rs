@@ -8,7 +8,10 @@ use approval_core::{
     approval::{self, Operation, gate::Require},
     error::Error,
 };
-use approval_store::approvals::listing::{Filter, Selection};
+use approval_store::approvals::{
+    facts::FactsQuery,
+    listing::{Filter, Selection},
+};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
@@ -63,6 +66,27 @@ async fn statement_that_timed_out_is_cancelled_in_the_database() {
         service.database.waiting_for_locks().await == 0
     });
     timeout(CALL_DEADLINE, cancelled).await.expect("the statement should have been cancelled");
+}
+
+/// Regression: the connection returned to the pool, and its next user waited behind that read.
+#[tokio::test]
+async fn cancelled_read_of_a_page_leaves_no_statement_to_the_next_call() {
+    let service = Service::new().await;
+    let id = service.pending().await;
+    let namespace = Namespace::default_namespace();
+    let store = service.store.on_new_connection().unwrap();
+    let approval = store.approval(&namespace, id).await.unwrap().unwrap();
+    let _lock = HeldLock::on_table(&service.database, "denials").await;
+
+    let query = FactsQuery { pending: vec![&approval.request], ..FactsQuery::default() };
+    tokio::select! {
+        _ = store.facts(&namespace, &query) => panic!("the read did not wait for the lock"),
+        () = service.database.until_waiting_for_locks(1) => {}
+    }
+    store.log(&namespace).await.unwrap();
+
+    // The cancelled read is still waiting, so the later read has not waited behind it.
+    assert_eq!(service.database.waiting_for_locks().await, 1);
 }
 
 /// Regression: a batch whose log was locked was split, and its commands took all connections to
