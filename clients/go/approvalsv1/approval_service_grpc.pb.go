@@ -291,6 +291,9 @@ type ApprovalServiceClient interface {
 	//	operator can end it; or the namespace was erased.
 	//
 	// NOT_FOUND / STOP_NOT_FOUND: there is no such stop.
+	// RESOURCE_EXHAUSTED / TOO_MANY_CALLS: the server is still cancelling the
+	//
+	//	approvals of 1,000 resumed stops by the same principal. Retry the call.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
 	// Lists the active stops, oldest first, in pages.
 	ListStops(ctx context.Context, in *ListStopsRequest, opts ...grpc.CallOption) (*ListStopsResponse, error)
@@ -702,6 +705,9 @@ type ApprovalServiceServer interface {
 	//	operator can end it; or the namespace was erased.
 	//
 	// NOT_FOUND / STOP_NOT_FOUND: there is no such stop.
+	// RESOURCE_EXHAUSTED / TOO_MANY_CALLS: the server is still cancelling the
+	//
+	//	approvals of 1,000 resumed stops by the same principal. Retry the call.
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
 	// Lists the active stops, oldest first, in pages.
 	ListStops(context.Context, *ListStopsRequest) (*ListStopsResponse, error)

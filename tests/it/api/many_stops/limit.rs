@@ -162,6 +162,22 @@ async fn loop_of_stops_and_resumes_cannot_outrun_the_sweeps() {
 }
 
 #[tokio::test]
+async fn backlog_of_sweeps_does_not_delay_resuming_a_swept_stop() {
+    let database = Database::new().await;
+    let unswept = StoredStops { is_swept: false, ..StoredStops::resumed(LIMIT, LEAD, "tree") };
+    unswept.insert(&database).await;
+    StoredStops::active(1, LEAD, "tree").insert(&database).await;
+    let session = database.connect().await;
+    let block_sweeps = "BEGIN; SELECT FROM approval_authority.stops WHERE NOT is_swept FOR UPDATE";
+    session.batch_execute(block_sweeps).await.unwrap();
+    let server = ServerBuilder::new(&database.url).start().await;
+    let alice = server.caller("alice").await;
+    let swept = alice.stops().await.pop().unwrap();
+
+    alice.resume(&swept.id).await.unwrap();
+}
+
+#[tokio::test]
 async fn swept_stops_do_not_count_once_they_are_resumed() {
     let (Fixture { database, .. }, lead) = with_active_stops(0, LEAD).await;
     StoredStops::resumed(LIMIT, LEAD, "tree").insert(&database).await;

@@ -136,6 +136,14 @@ impl Stops {
     /// Applies [`check_sweep_backlog`] to the cached stops.
     pub fn check_sweep_backlog(&self, stop: &Stop) -> Result<(), Error> {
         let cache = self.cache.borrow();
+        let contains_stop = |stops: &StopsByNamespace| {
+            stops.of(&stop.namespace).iter().any(|cached| cached.id == stop.id)
+        };
+
+        // A swept stop leaves the cache when it is resumed. An unknown stop may be a new one.
+        if contains_stop(&cache.active) && !contains_stop(&cache.unswept) {
+            return Ok(());
+        }
         check_sweep_backlog(stop, cache.unswept.of(&stop.namespace).iter().map(Arc::as_ref))
     }
 
