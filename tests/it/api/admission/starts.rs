@@ -82,11 +82,11 @@ async fn list_waits_behind_only_two_streams_that_catch_up() {
     drop(both_connections);
 
     tokio::select! {
-           _ = streams => unreachable!(),
-           listed = timeout(Duration::from_secs(60), list) => {
-    listed.unwrap().unwrap();
+        _ = streams => unreachable!(),
+        listed = timeout(Duration::from_secs(60), list) => {
+            listed.unwrap().unwrap();
+        }
     }
-       }
 }
 
 #[tokio::test]

@@ -224,6 +224,8 @@ async fn random_concurrent_changes_have_the_results_of_running_them_in_order() {
         open.retain(|id| !tree.node(id).is_deleted);
         let held = responses.iter().flatten().filter(|it| it.outcome() == proto::Outcome::Pending);
         assert_eq!(held.count(), open.len(), "{responses:?}");
+        let failed = responses.iter().filter(|response| response.is_err());
+        assert_eq!(failed.count(), ids.len() - open.len(), "{responses:?}");
 
         let size = rng.u64(1..14);
         let changes: Vec<_> = (0..size).map(|_| random_change(&mut rng, &ids)).collect();
