@@ -254,7 +254,7 @@ impl Platform {
     }
 }
 
-/// A stream and its first cursor. Retries after a timeout, as clients do.
+/// A stream and its first cursor. Retries after a timeout or a long queue, as clients do.
 async fn open(
     caller: &Caller,
     request: WatchApprovalsRequest,
@@ -266,7 +266,10 @@ async fn open(
                 let bookmark = stream.message().await.unwrap().unwrap();
                 return (stream, bookmark.cursor);
             }
-            Err(status) => assert_eq!(status.code(), Code::Unavailable, "{status}"),
+            Err(status) => {
+                let retried = [Code::Unavailable, Code::ResourceExhausted];
+                assert!(retried.contains(&status.code()), "{status}");
+            }
         }
     }
 }
