@@ -40,9 +40,9 @@ func PermitFrom(ctx context.Context) *Permit {
 //
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
-// the reported result. The result is Unknown if the handler writes nothing, panics or writes less
-// than its Content-Length, and for gRPC and Connect streams. After a 202, it reports nothing, so
-// that the job that you have queued can report.
+// the reported result. The result is Unknown if the handler writes nothing, panics or may have
+// stopped in the middle of its response, and for gRPC and Connect streams. After a 202, it reports
+// nothing, so that the job that you have queued can report.
 //
 // A disconnect ends the wait for a decision, which leaves the approval unused. It doesn't cancel the
 // first call, which may be consuming an earlier approval. That call can outlast the deadline of the
@@ -86,7 +86,7 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			// Close waits from here on, because Shutdown doesn't wait for a handler that has timed out.
 			gate.servers.reports.add(1)
 			defer func() {
-				outcome := recorder.outcome()
+				outcome := recorder.outcome(r.Context().Err() != nil)
 				go func() {
 					defer gate.servers.reports.add(-1)
 					if outcome != nil {
@@ -139,17 +139,22 @@ func responseStarted(w http.ResponseWriter) bool {
 // because gin panics without them.
 type recorder struct {
 	http.ResponseWriter
-	isRPC        bool
-	isHead       bool
-	status       int
-	bytesWritten int64
-	isHijacked   bool
-	hasReturned  bool // false after a panic
+	isRPC          bool
+	isHead         bool
+	status         int
+	bytesWritten   int64
+	isHijacked     bool
+	hasReturned    bool // false after a panic
+	hasFailedWrite bool
+	hasLateError   bool // an error status came too late to be sent
+	watchesClient  bool // the handler has called CloseNotify
 }
 
 func (r *recorder) WriteHeader(status int) {
 	if r.status == 0 && status >= 200 {
 		r.status = status
+	} else if status >= 400 {
+		r.hasLateError = true
 	}
 	r.ResponseWriter.WriteHeader(status)
 }
@@ -157,7 +162,12 @@ func (r *recorder) WriteHeader(status int) {
 func (r *recorder) Write(body []byte) (int, error) {
 	r.status = cmp.Or(r.status, http.StatusOK)
 	r.bytesWritten += int64(len(body))
-	return r.ResponseWriter.Write(body)
+
+	written, err := r.ResponseWriter.Write(body)
+	if err != nil {
+		r.hasFailedWrite = true
+	}
+	return written, err
 }
 
 func (r *recorder) Flush() {
@@ -166,7 +176,11 @@ func (r *recorder) Flush() {
 
 // FlushError exists because http.ResponseController prefers it to Flush.
 func (r *recorder) FlushError() error {
-	return http.NewResponseController(r.ResponseWriter).Flush()
+	err := http.NewResponseController(r.ResponseWriter).Flush()
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		r.hasFailedWrite = true
+	}
+	return err
 }
 
 func (r *recorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
@@ -180,6 +194,7 @@ func (r *recorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // CloseNotify never notifies if the underlying writer cannot.
 func (r *recorder) CloseNotify() <-chan bool {
 	if notifier, found := findWriter[http.CloseNotifier](r.ResponseWriter); found {
+		r.watchesClient = true
 		return notifier.CloseNotify()
 	}
 	return nil
@@ -191,7 +206,7 @@ func (r *recorder) Unwrap() http.ResponseWriter {
 }
 
 // outcome returns the report for the response, or nil if the operation has not ended.
-func (r *recorder) outcome() *report {
+func (r *recorder) outcome(hasClientLeft bool) *report {
 	detail := "HTTP " + strconv.Itoa(r.status)
 	switch {
 	case !r.hasReturned && r.status == 0:
@@ -212,7 +227,7 @@ func (r *recorder) outcome() *report {
 		// 207 can list failures in its body. A call that timed out or was cancelled may have run.
 		return &report{Unknown, detail}
 	case r.status < 300 || r.status == http.StatusSeeOther:
-		if r.isBodyShort() {
+		if r.hasLateError || r.isBodyIncomplete(hasClientLeft) {
 			return &report{Unknown, detail + incompleteSuffix}
 		}
 		return &report{Succeeded, detail}
@@ -222,14 +237,19 @@ func (r *recorder) outcome() *report {
 	return &report{Unknown, detail}
 }
 
-// isBodyShort reports whether the handler wrote less than its Content-Length. The server then
-// breaks off the response.
-func (r *recorder) isBodyShort() bool {
+// isBodyIncomplete reports whether the handler may have returned before the end of its body.
+func (r *recorder) isBodyIncomplete(hasClientLeft bool) bool {
 	if r.isHead || r.status == http.StatusNoContent {
 		return false
 	}
+
 	length, err := strconv.ParseInt(r.Header().Get("Content-Length"), 10, 64)
-	return err == nil && r.bytesWritten < length
+	if err != nil {
+		// Without a length, a handler that gave up on its client looks like one that finished.
+		return r.hasFailedWrite || r.watchesClient && hasClientLeft
+	}
+	// net/http rejects a write beyond the length.
+	return r.bytesWritten < length || r.bytesWritten > length && r.hasFailedWrite
 }
 
 // WriteError writes the JSON response for an error of a Gate: 202 for *Pending, 403 for *Denied and

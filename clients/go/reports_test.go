@@ -3,6 +3,7 @@ package approvals_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -27,6 +28,10 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 		w.WriteHeader(http.StatusOK)
 		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "13")
 	}
+	failAfterTheHeaders := func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "progress")
+		http.Error(w, "the disk is full", http.StatusInternalServerError)
+	}
 	for name, c := range map[string]struct {
 		contentType string
 		handler     http.HandlerFunc
@@ -36,6 +41,7 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 		"not found":      {"application/json", http.NotFound, approvals.Failed},
 		"error in echo":  {"", func(http.ResponseWriter, *http.Request) {}, approvals.Unknown},
 		"cancelled":      {"", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(499) }, approvals.Unknown},
+		"late error":     {"", failAfterTheHeaders, approvals.Unknown},
 		"gRPC":           {"application/grpc", failInTrailers, approvals.Unknown},
 		"gRPC-Web":       {"Application/GRPC-Web+proto", writeBody, approvals.Unknown},
 		"Connect stream": {"application/connect+json", writeBody, approvals.Unknown},
@@ -73,6 +79,43 @@ func TestSuccessNeedsAllOfItsContentLength(t *testing.T) {
 			fake.Gate.Close()
 
 			equal(t, approvals.OperationResult(fake.Approvals()[0].Result), c.result)
+		})
+	}
+}
+
+func TestHandlerThatGivesUpOnItsResponseIsUnknown(t *testing.T) {
+	for name, handler := range map[string]func(http.ResponseWriter){
+		"a write fails": func(w http.ResponseWriter) {
+			for {
+				if _, err := io.WriteString(w, "progress"); err != nil {
+					return
+				}
+			}
+		},
+		"a flush fails": func(w http.ResponseWriter) {
+			for http.NewResponseController(w).Flush() == nil {
+				// This fits into the buffer, so only the flush can fail.
+				fmt.Fprint(w, "progress")
+			}
+		},
+		"CloseNotify fires": func(w http.ResponseWriter) {
+			<-w.(http.CloseNotifier).CloseNotify()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fake := approvalstest.New(t)
+			fake.Approve(pendingID(t, fake.Gate, "w1"))
+			server := httptest.NewServer(gated(fake.Gate, func(w http.ResponseWriter, _ *http.Request) {
+				fmt.Fprint(w, "started")
+				w.(http.Flusher).Flush()
+				handler(w)
+			}))
+
+			must(server.Client().Get(server.URL)).Body.Close()
+			server.Close()
+			fake.Gate.Close()
+
+			equal(t, approvals.OperationResult(fake.Approvals()[0].Result), approvals.Unknown)
 		})
 	}
 }
