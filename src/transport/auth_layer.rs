@@ -100,6 +100,7 @@ impl AuthLayer {
                 return respond_unauthenticated(refuse(error), request, &self.call_limits).await;
             }
         };
+
         let slot = authenticated.slot.clone();
         let response = async {
             let body = bodies::receive(body, &slot).await?;
@@ -118,6 +119,7 @@ impl AuthLayer {
             self.renew(caller)?;
             admission.run(respond(authenticated, head.headers, body)).await
         };
+
         let response = response.await.unwrap_or_else(refuse);
         slot.complete();
         bodies::hold_slot(response, slot)

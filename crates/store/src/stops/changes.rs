@@ -116,12 +116,14 @@ impl Store {
         let rows = lease
             .rows(CHANGES, &[&logs, &revisions, &tags, &number, &tag, &max_reason_chars])
             .await?;
+
         let mut stops = Vec::new();
         for columns in rows.iter().map(Columns::of) {
             if let Some(is_swept) = columns.get::<Option<bool>>("is_swept")? {
                 stops.push(StoredStop { stop: stop(&columns)?, is_swept });
             }
         }
+
         let first = rows
             .into_iter()
             .next()
@@ -133,6 +135,7 @@ impl Store {
             Some(number) => Some(StopsVersion { number, tag: columns.get("tag")? }),
             None => None,
         };
+
         let is_complete = !columns.get::<bool>("is_known")?;
         Ok((StopChanges { version, is_complete, stops }, first))
     }

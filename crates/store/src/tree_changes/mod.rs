@@ -149,6 +149,7 @@ impl TreeTransaction<'_> {
         {
             self.update_unread_descendants(id, change).await?;
         }
+
         self.reads.tree.apply(&plan);
         for update in plan.updates {
             self.update(update).await?;
@@ -160,6 +161,7 @@ impl TreeTransaction<'_> {
             let open = self.reads.open.get(id).cloned().unwrap_or_default();
             self.run(open, |key| Step::Register { key, parent, people }).await?;
         }
+
         Ok(self.reads.tree.node(id))
     }
 

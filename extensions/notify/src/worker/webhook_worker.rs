@@ -175,6 +175,7 @@ impl EndpointWorker {
         let namespace = &turn.backlog.namespace;
         let page = self.page(namespace, turn.backlog.cursor, tail).map_err(SendError::retryable)?;
         turn.backlog.cursor = page.start;
+
         for logged in page.events {
             let ancestor_move = self.endpoint.ancestor_move(&logged, stops);
             if ancestor_move.is_some() || self.endpoint.subscribes_to_entry(&logged, stops) {
@@ -190,6 +191,7 @@ impl EndpointWorker {
                 self.metrics.delivered.inc();
                 turn.has_delivered = true;
             }
+
             turn.backlog.cursor = logged.position();
         }
         Ok(if page.has_more { TurnEnd::HasMore } else { TurnEnd::CaughtUp })

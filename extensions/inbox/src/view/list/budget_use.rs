@@ -38,6 +38,7 @@ impl BudgetUseRow {
         let operation = event.operation();
         let is_own = user.caller.is_named(operation.on_behalf_of.as_ref());
         let person = user_or_you(&used.on_behalf_of, is_own);
+
         Ok(Self {
             heading: text::title(&policy.describe(&operation), names.get(&used.workspace_id)),
             requester: text::sentence(&text::requester(&used.requested_by, &person)),

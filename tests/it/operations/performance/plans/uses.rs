@@ -231,6 +231,7 @@ async fn passkeys(database: &Database) {
     let store = database.store();
     let alice = approval_api::names::Principal::new("passkeys", "alice").unwrap();
     store.deliveries().take_endpoint("phone", true).await.unwrap();
+
     let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.unwrap();
     let credential = serde_json::json!({});
     assert!(
@@ -243,8 +244,10 @@ async fn passkeys(database: &Database) {
     assert!(store.logins().passkey(id).await.unwrap().is_some());
     assert!(store.logins().passkey_by_credential(id.as_bytes()).await.unwrap().is_some());
     assert!(!store.logins().passkeys(Some(&alice)).await.unwrap().is_empty());
+
     assert!(store.deliveries().unannounced_passkey("phone").await.unwrap().is_some());
     store.deliveries().mark_passkey_announced(id, "phone").await.unwrap();
+
     let (_, now) = store.logins().challenge_key().await.unwrap();
     let used = PasskeyUse {
         passkey: id,
@@ -253,6 +256,7 @@ async fn passkeys(database: &Database) {
         challenge_expire_time: now + Duration::from_mins(5),
     };
     store.logins().use_passkey(&used).await.unwrap();
+
     owner.remove_passkeys(&[id]).await.unwrap();
     let namespaces = [Namespace::default_namespace()].into();
     let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };
