@@ -1,4 +1,4 @@
-// Compares what a handler writes with the Content-Length that it declares. Node doesn't check that.
+// Determines whether a handler wrote all of its body. Node doesn't check the Content-Length.
 
 import type { ServerResponse } from "node:http";
 
@@ -6,7 +6,7 @@ const STATUSES_WITHOUT_BODY = [204, 304];
 
 /**
  * Counts the bytes that are written to a response from now on. Returns a function that takes the
- * arguments of `end`, and says whether the body is then shorter than its Content-Length.
+ * arguments of `end`, and says whether the body may then be incomplete.
  *
  * Call that function before `end`, in which a compression middleware can replace the length.
  */
@@ -18,6 +18,8 @@ export function watchBodyLength(response: ServerResponse): (endArguments: unknow
 
   response.writeHead = function (this: ServerResponse, ...head: unknown[]) {
     lengthInHead ??= contentLengthIn(head.find((argument) => typeof argument === "object"));
+    // With HTTP/2, Node ignores this call after a disconnect, which would leave the status at 200.
+    if (!response.headersSent) response.statusCode = head[0] as number;
     return Reflect.apply(writeHead, this, head);
   } as typeof writeHead;
   response.write = function (this: ServerResponse, ...content: unknown[]) {
@@ -27,9 +29,19 @@ export function watchBodyLength(response: ServerResponse): (endArguments: unknow
 
   return (endArguments) => {
     if (response.req.method === "HEAD" || STATUSES_WITHOUT_BODY.includes(response.statusCode)) return false;
-    const declaredBytes = Number(lengthInHead ?? response.getHeader("content-length") ?? 0);
-    return writtenBytes + byteLengthOf(endArguments) < declaredBytes;
+
+    const declaredBytes = lengthInHead ?? response.getHeader("content-length");
+    const lastBytes = byteLengthOf(endArguments);
+    if (declaredBytes !== undefined) return writtenBytes + lastBytes < Number(declaredBytes);
+
+    // After a disconnect, frameworks and cleanup code call `end()` on a stream that they cancelled.
+    return lastBytes === 0 && isDisconnected(response);
   };
+}
+
+export function isDisconnected(response: ServerResponse): boolean {
+  // An HTTP/2 response has no `destroyed`.
+  return Boolean(response.destroyed || response.req.socket?.destroyed);
 }
 
 /** `headers` is an object, a list of pairs, or a flat list of names and values. */

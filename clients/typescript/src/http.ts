@@ -2,7 +2,7 @@
 // responds to a held request.
 
 import type { ServerResponse } from "node:http";
-import { watchBodyLength } from "./body-length.js";
+import { isDisconnected, watchBodyLength } from "./body-length.js";
 import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
 import type { Operation } from "./operation.js";
@@ -90,8 +90,7 @@ async function requireWhileConnected(
 function closeSignal(response: ServerResponse): AbortSignal {
   const closed = new AbortController();
   response.once("close", () => closed.abort());
-  // An HTTP/2 response has no `destroyed`.
-  if (response.destroyed || response.req.socket?.destroyed) closed.abort();
+  if (isDisconnected(response)) closed.abort();
   return closed.signal;
 }
 
@@ -137,8 +136,10 @@ function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSign
     // keeps running.
     response.end = function (this: ServerResponse, ...content: unknown[]) {
       const reportFor = isBodyShort(content) ? reportForShortBody : reportForStatus;
+      // This throws for an invalid chunk, and the framework then responds with an error.
+      const ended = Reflect.apply(end, this, content);
       reportFinal(reportFor(response.statusCode, isRpc));
-      return Reflect.apply(end, this, content);
+      return ended;
     } as typeof end;
     response.destroy = function (this: ServerResponse, error?: Error) {
       reportFinal(reportForIncomplete(response, isRpc));

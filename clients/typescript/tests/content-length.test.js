@@ -69,6 +69,12 @@ test("a refusal with a short body has still failed", async (t) => {
   assert.equal(await resultOf(t, (response) => response.writeHead(404, { "Content-Length": 7 }).end("no")), "FAILED");
 });
 
+test("a body that Node rejects is no success", async (t) => {
+  t.mock.method(console, "error", () => {});
+
+  assert.equal(await resultOf(t, (response) => response.end({ deleted: true })), "UNKNOWN");
+});
+
 /** A middleware that replaces the body with a compressed one, and removes its length. */
 function compress(_request, response, next) {
   const { write, end } = response;

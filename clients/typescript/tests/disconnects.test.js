@@ -145,7 +145,7 @@ for (const start of [expressApp, fastifyApp, fastifyHttp2App]) {
 
   test(`${start.name}: a disconnect does not cancel the call that consumes an approval`, async (t) => {
     const { gate, operation, approval } = await approvedOperation(t);
-    const app = await start(t, gate, operation, (response) => response.end());
+    const app = await start(t, gate, operation, (response) => response.end("done"));
 
     const client = app.send();
     gate.onCall = () => client.destroy();
@@ -179,8 +179,39 @@ for (const start of [expressApp, fastifyApp, fastifyHttp2App]) {
     client.destroy();
     assert.equal(await untilReported(approval), INCOMPLETE);
 
-    running.end();
+    running.end("done");
     assert.equal(await untilReported(approval, OperationResult.UNKNOWN), "SUCCEEDED: HTTP 200");
+  });
+
+  test(`${start.name}: a stream that is ended because its client left stays unknown`, async (t) => {
+    const { gate, operation, approval } = await approvedOperation(t);
+    const app = await start(t, gate, operation, (response) => {
+      response.write("progress");
+      response.once("close", () => response.end());
+    });
+    const client = app.send();
+    await once(client, "response");
+
+    client.destroy();
+    await untilReported(approval);
+    await gate.close();
+
+    assert.equal(await untilReported(approval), INCOMPLETE);
+  });
+
+  test(`${start.name}: an error status after a disconnect is no success`, async (t) => {
+    const { gate, operation, approval } = await approvedOperation(t);
+    const app = await start(t, gate, operation, (response) => {
+      response.once("close", () => {
+        response.writeHead(500);
+        response.end("the disk is full");
+      });
+      client.destroy();
+    });
+
+    const client = app.send();
+
+    assert.equal(await untilReported(approval), "UNKNOWN: HTTP 500");
   });
 
   test(`${start.name}: close waits for a handler whose client left during the response`, async (t) => {
@@ -198,7 +229,7 @@ for (const start of [expressApp, fastifyApp, fastifyHttp2App]) {
     await new Promise(setImmediate);
 
     const closed = gate.close();
-    running.end();
+    running.end("done");
     await closed;
 
     assert.equal(await untilReported(approval), "SUCCEEDED: HTTP 200");
