@@ -5,6 +5,7 @@ told to.
 import json
 import os
 import subprocess
+from collections.abc import Callable
 from dataclasses import dataclass
 from uuid import uuid4
 
@@ -24,6 +25,8 @@ class Model:
     calls: int = 0
     conversation: str = ""
     """The messages of the last request, as JSON."""
+    before_last_message: Callable[[], None] | None = None
+    """Called before the model ends its turn, which this can delay."""
 
     def reset(self, tool, arguments):
         self.tool, self.arguments, self.calls, self.conversation = tool, arguments, 0, ""
@@ -35,6 +38,9 @@ class Model:
         self.conversation = json.dumps(messages)
         is_due = self.calls == 0 or self.calls == 1 and "Repeat this call" in self.conversation
         self.calls += is_due
+
+        if not is_due and self.before_last_message:
+            self.before_last_message()
         return is_due
 
     def call_id(self):

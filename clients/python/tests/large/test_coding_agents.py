@@ -83,6 +83,9 @@ class Machine:
     def results(self):
         return self.approver.results(self.workspace)
 
+    def until_reported(self):
+        self.approver.until_event(self.workspace, proto.EVENT_TYPE_RESULT_REPORTED)
+
     def is_waiting_after_its_turn(self):
         return any(self.agent.home.glob(".local/state/approval-authority/hook/*/waiter"))
 
@@ -124,8 +127,13 @@ def test_file_write_is_held_as_use_tool(kind, tmp_path):
     machine = Machine(kind, tmp_path)
     machine.install("--tool", "^(Write|write_file|apply_patch)$", "--wait", "2m")
     allowed, denied = machine.agent.project / "allowed", machine.agent.project / "denied"
+    if kind is Kimi:
+        # Kimi Code doesn't wait for the hook that reports the result, and kills it when it exits.
+        machine.agent.model.before_last_message = machine.until_reported
+
     machine.run(machine.agent.write_file(allowed), proto.DECISION_APPROVE)
     assert allowed.exists() and machine.results() == [proto.OPERATION_RESULT_SUCCEEDED]
+
     assert QUOTATION in machine.run(machine.agent.write_file(denied), proto.DECISION_DENY)
     assert not denied.exists()
     assert {approval.action for approval in machine.approver.approvals(machine.workspace)} == {"use_tool"}
