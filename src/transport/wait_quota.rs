@@ -106,7 +106,7 @@ impl WaitQuota {
     }
 }
 
-/// Lets one read wait for its turn, until it is dropped.
+/// A permit for one read to wait for a turn. Dropping the permit frees its place in the quota.
 #[derive(Debug)]
 pub(super) struct QueuedRead {
     quota: Arc<WaitQuota>,

@@ -61,7 +61,7 @@ async fn repeating_a_denial_after_its_cooldown_exits_with_6() {
     assert!(repeated.err.contains("this denial has ended"), "{repeated:?}");
 }
 
-/// It never had a cooldown, so it has all the effect that it was meant to have.
+/// A request for a change has no cooldown, so it cannot have ended before the repeat.
 #[tokio::test]
 async fn repeating_a_request_for_a_change_succeeds() {
     let Fixture { server, alice, .. } = Fixture::new().await;

@@ -53,7 +53,7 @@ pub(super) struct Summary {
     /// A deepest descendant, whose path gives the subtree's height. The root, if it has no
     /// children.
     pub(super) deepest: WorkspaceId,
-    /// A child of the root that is not deleted. All descendants of a tombstone are tombstones.
+    /// One of the root's undeleted children. All descendants of a tombstone are tombstones.
     pub(super) live_child: Option<WorkspaceId>,
     pub(super) open_approvals: Vec<Uuid>,
 }

@@ -83,7 +83,7 @@ impl DecisionOutcome {
 #[template(path = "outcomes.html", whitespace = "minimize")]
 struct OutcomesPage {
     layout: Layout,
-    /// The outcome of each decision. Those that were not recorded come first.
+    /// The outcome of each decision. Unrecorded decisions come first.
     outcomes: Vec<DecisionOutcome>,
     queue: Queue,
 }

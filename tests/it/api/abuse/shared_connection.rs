@@ -1,4 +1,4 @@
-//! A load balancer puts all its clients on one connection, so no client may close or block it.
+//! Behind a load balancer, clients share one connection. No client may close or block it.
 
 use approval_client::proto::WatchStart;
 use approval_service::transport::limits::Limits;

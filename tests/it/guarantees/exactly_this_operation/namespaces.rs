@@ -1,4 +1,4 @@
-//! Namespaces are separate, and a call cannot name one in its metadata and another in its message.
+//! Namespaces are separate, and a call's metadata and message must name the same namespace.
 
 use approval_client::proto::{
     Decision, ListApprovalsRequest, NAMESPACE_KEY, WatchApprovalsRequest, WatchStart,

@@ -54,7 +54,7 @@ async fn stop_of_a_principal_spares_a_person_with_its_name() {
 #[tokio::test]
 async fn stop_of_a_person_matches_the_spellings_of_their_name() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    // Each case has the stop's requester, the people that it stops, and those that it spares.
+    // Each case has the stop's requester, the stopped people, and the unaffected people.
     let cases: [(&str, &[&str], &[&str]); 3] = [
         (
             "sam@corp.example",

@@ -10,8 +10,8 @@ use crate::{
     tool::{listening, tool},
 };
 
-/// A Gitea server. It is killed when it is dropped. Its user is `agent`, with the password
-/// `agent-password`.
+/// A Gitea server with the user `agent` and the password `agent-password`. Dropping this value
+/// kills the server.
 pub struct Gitea {
     pub address: SocketAddr,
     /// An access token of the user, with all scopes.

@@ -285,12 +285,15 @@ impl Stops {
         let mut tasks = JoinSet::new();
         let mut sweeping: HashMap<Namespace, AbortHandle> = HashMap::new();
         let sweep_permits = Arc::new(Semaphore::new(MAX_CONCURRENT_SWEEPS));
+
         loop {
             while tasks.try_join_next().is_some() {}
             sweeping.retain(|_, task| !task.is_finished());
+
             // Reads work without the standby, so they alone don't show that an outage is over.
             let polled = self.read().and_then(|()| self.store.check_standby()).await;
             *self.last_poll.lock() = if polled.is_ok() { uptime() } else { None };
+
             match polled {
                 Ok(()) => {
                     CONNECTION_OUTAGE.record_success();

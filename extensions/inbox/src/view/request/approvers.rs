@@ -16,7 +16,7 @@ use crate::view::{
 
 const READER_NAME: &str = "You";
 
-/// Who has approved a request, and who still must. Empty for a new request that the reader can
+/// A request's given and missing approvals. Empty for a new request that the reader can
 /// approve alone.
 #[derive(Default)]
 pub(crate) struct Approvers {
