@@ -1,7 +1,10 @@
 //! Changes of the tree wait in their namespace's queue in memory, and then share one transaction.
 //!
-//! So an import uses one connection however many calls it makes at once, and a stop waits for at
-//! most one of its transactions on each server.
+//! So an import uses one connection however many calls it makes at once.
+//!
+//! A stop bypasses that queue, and waits for the log's lock in PostgreSQL. The stop normally gets
+//! the lock after one of the import's transactions on each server. On a busy database host, the
+//! import's next transaction can take the lock before the stop's session wakes up.
 
 use std::sync::Arc;
 

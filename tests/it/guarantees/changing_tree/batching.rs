@@ -13,6 +13,7 @@ use approval_engine::{
 use fastrand::Rng;
 use futures_util::{StreamExt, future::join_all, stream::FuturesOrdered};
 use jiff::Timestamp;
+use tokio_postgres::Client;
 
 use super::*;
 use crate::{
@@ -67,6 +68,19 @@ async fn import_shares_bounded_transactions() {
     assert_eq!(transactions(&database, "WORKSPACE_MOVED").await, 2, "too large to share one");
 }
 
+/// Commits `holder`'s transaction, and lets the two sessions that wait for the log go first.
+///
+/// PostgreSQL gives a free row lock to a newcomer if the waiter's process has not run yet
+/// (`findings/postgresql-row-lock-passes-its-waiter.sh`). Table locks are granted in order, so a
+/// request for a table lock blocks newcomers until both waiters have committed.
+async fn unlock_for_the_two_waiters(database: &Database, holder: &Client) {
+    let barrier = "BEGIN; LOCK TABLE approval_authority.log_locks IN EXCLUSIVE MODE; COMMIT";
+    tokio::join!(database.execute(barrier), async {
+        database.until_waiting_for_locks(3).await;
+        holder.batch_execute("COMMIT").await.unwrap();
+    });
+}
+
 #[tokio::test]
 async fn stop_overtakes_the_backlog_which_holds_one_connection() {
     let tenant = Tenant::new().await;
@@ -82,7 +96,7 @@ async fn stop_overtakes_the_backlog_which_holds_one_connection() {
             database.until_waiting_for_locks(2).await;
             tenant.backend.in_namespace("acme").require_pending(request("w1", DELETE)).await;
             assert_eq!(database.waiting_for_locks().await, 2, "the first change and the stop");
-            owner.batch_execute("COMMIT").await.unwrap();
+            unlock_for_the_two_waiters(database, &owner).await;
         };
         let (puts, stopped, ()) = tokio::join!(puts, alice.stop("tree", ""), unlock);
         stopped.unwrap();
