@@ -15,9 +15,11 @@ use crate::poll::eventually;
 /// The login that the service has in tests.
 const SERVICE: &str = "service";
 
+/// A commit with a NOTIFY takes an `object` lock that the whole cluster shares, and so can wait for
+/// another test. Such waits don't count.
 const WAITING_FOR_LOCKS: &str = "-- the test's own
     SELECT count(*) FROM pg_stat_activity
-    WHERE datname = current_database() AND wait_event_type = 'Lock'";
+    WHERE datname = current_database() AND wait_event_type = 'Lock' AND wait_event <> 'object'";
 
 /// A database with the schema and nothing in it.
 pub struct Database {
@@ -173,11 +175,8 @@ impl Database {
     /// Returns once some session has waited for a lock in this database for longer than the shared
     /// batch does, so that it keeps waiting.
     pub async fn until_a_lock_is_waited_for(&self) {
-        let waiting = "-- the test's own
-            SELECT count(*) FROM pg_stat_activity
-            WHERE datname = current_database() AND wait_event_type = 'Lock'
-                AND query_start < now() - interval '150 milliseconds'";
-        self.until_count(waiting, 1..).await;
+        let is_old = "query_start < now() - interval '150 milliseconds'";
+        self.until_count(&format!("{WAITING_FOR_LOCKS} AND {is_old}"), 1..).await;
     }
 
     /// How many statements wait for a lock.

@@ -50,9 +50,10 @@ async fn few_connections_wait_however_many_logs_are_locked() {
             }
         });
     }
-    // Longer than the shared batch waits.
+    // Longer than the shared batch waits. An `object` lock can belong to another test's NOTIFY.
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
-        AND wait_event_type = 'Lock' AND query_start < now() - interval '500 milliseconds'";
+        AND wait_event_type = 'Lock' AND wait_event <> 'object'
+        AND query_start < now() - interval '500 milliseconds'";
     database.until_count(waiting, 3..).await;
     backend.require("w1", "delete_workspace").await;
     alice.stop("", "").await.unwrap();

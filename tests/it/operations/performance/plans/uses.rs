@@ -168,10 +168,7 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
         other.batch_execute(statement).await.unwrap();
     }
     let unlock = async {
-        let waiting = "-- the test's own
-            SELECT count(*) FROM pg_stat_activity
-            WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        database.until_count(waiting, 1..).await;
+        database.until_waiting_for_locks(1).await;
         other.batch_execute("ROLLBACK").await.unwrap();
     };
     tokio::join!(alice.approve(held), unlock);
