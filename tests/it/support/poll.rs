@@ -54,7 +54,12 @@ impl<'a> Wait<'a> {
 
     /// Waits between two checks. Panics after the deadline.
     pub async fn pause(&self) {
-        assert!(Instant::now() < self.deadline, "timed out waiting until {}", self.what);
+        self.check_deadline();
         sleep(POLL_INTERVAL).await;
+    }
+
+    /// Panics after the deadline, which is in real time.
+    pub fn check_deadline(&self) {
+        assert!(Instant::now() < self.deadline, "timed out waiting until {}", self.what);
     }
 }

@@ -1,6 +1,6 @@
 //! Another session holds a lock or a connection. Only the calls that need it wait or fail.
 
-use std::{pin::pin, time::Duration};
+use std::{future::pending, pin::pin, time::Duration};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_client::proto::Decision;
@@ -13,16 +13,18 @@ use approval_store::approvals::{
     listing::{Filter, Selection},
 };
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use super::database_outages::CALL_DEADLINE;
 use crate::{
+    database::{self, Database},
     fixture::Fixture,
-    guarantees::support::HeldLock,
+    guarantees::support::{FrozenClock, HeldLock},
     poll::eventually,
+    relay::Relay,
     requests::{delete_workspace, write_secret},
-    service::{Service, call},
+    service::{Service, call, stop_of_everything},
 };
 
 /// Regression: a row that another session had locked failed every command in the batch.
@@ -74,7 +76,8 @@ async fn cancelled_read_of_a_page_leaves_no_statement_to_the_next_call() {
     let service = Service::new().await;
     let id = service.pending().await;
     let namespace = Namespace::default_namespace();
-    let store = service.store.on_new_connection().unwrap();
+    let relay = Relay::to_database(&service.database.url).await;
+    let store = database::store(&relay.url);
     let approval = store.approval(&namespace, id).await.unwrap().unwrap();
     let _lock = HeldLock::on_table(&service.database, "denials").await;
 
@@ -85,13 +88,14 @@ async fn cancelled_read_of_a_page_leaves_no_statement_to_the_next_call() {
     }
     store.log(&namespace).await.unwrap();
 
-    // The cancelled read is still waiting, so the later read has not waited behind it.
-    assert_eq!(service.database.waiting_for_locks().await, 1);
+    assert_eq!(relay.connections(), 2, "the later read should have used a new connection");
 }
 
 /// Regression: a batch whose log was locked was split, and its commands took all connections to
 /// wait for the lock, which starved other namespaces.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+///
+/// The test runs on one thread, so all calls are queued before the first batch starts.
+#[tokio::test]
 #[ignore = "slow"]
 async fn locked_log_occupies_one_connection() {
     let service = Service::new().await;
@@ -149,6 +153,76 @@ async fn each_statement_of_a_list_has_its_own_timeout() {
     let (page, ()) = tokio::join!(list, release_slowly);
 
     assert_eq!(page.unwrap().approvals.len(), 1);
+}
+
+/// Runs a call in which two labelled statements each wait for a lock. One such wait is shorter than
+/// every timeout, but the two together are longer.
+async fn with_two_slow_statements<T>(
+    database: &Database,
+    locks: [(&str, HeldLock); 2],
+    call: impl Future<Output = T>,
+) -> T {
+    const DELAY: Duration = Duration::from_secs(5);
+    let clock = FrozenClock::new();
+    let start = Instant::now();
+
+    let release_slowly = async {
+        for (label, lock) in locks {
+            clock.advance_while_blocked(database, label, DELAY).await;
+            lock.release().await;
+        }
+        pending().await
+    };
+    let result = tokio::select! {
+        result = call => result,
+        never = release_slowly => never,
+    };
+
+    assert_eq!(start.elapsed(), 2 * DELAY, "both statements should have waited");
+    result
+}
+
+#[tokio::test]
+async fn timeout_of_a_read_excludes_the_wait_for_the_logs_lock() {
+    let database = Database::new().await;
+    let store = database.store();
+    store.stop(stop_of_everything()).await.unwrap();
+    let locks = [
+        ("lock_logs", HeldLock::on_log(&database, "default").await),
+        ("heads_and_time", HeldLock::on_table(&database, "logs").await),
+    ];
+
+    let stopped =
+        with_two_slow_statements(&database, locks, store.stop(stop_of_everything())).await;
+
+    stopped.unwrap();
+}
+
+#[tokio::test]
+async fn timeout_of_a_rollback_excludes_the_reads_before_it() {
+    // Both reads use `events`, so a table lock cannot delay them separately. This view makes the
+    // first read wait for advisory lock 1, and the second for lock 2.
+    const EVENTS_BEHIND_LOCKS: &str = "
+        ALTER TABLE approval_authority.events RENAME TO stored_events;
+        CREATE VIEW approval_authority.events AS SELECT * FROM approval_authority.stored_events
+        WHERE pg_advisory_xact_lock_shared(
+            CASE WHEN current_query() LIKE '%event_at()%' THEN 2 ELSE 1 END
+        ) IS NOT NULL;
+        GRANT SELECT ON approval_authority.events TO approval_authority_service";
+    let database = Database::new().await;
+    let store = database.store();
+    store.stop(stop_of_everything()).await.unwrap();
+    database.execute(EVENTS_BEHIND_LOCKS).await;
+    let locks = [
+        ("logs", HeldLock::advisory(&database, 1).await),
+        ("event_at", HeldLock::advisory(&database, 2).await),
+    ];
+
+    let namespace = Namespace::default_namespace();
+    let validate = store.validate_position(&namespace, 1, |_, _| Ok(()));
+    let log = with_two_slow_statements(&database, locks, validate).await;
+
+    assert_eq!(log.unwrap().head, 1);
 }
 
 /// Regression: lists and reconnecting subscribers delayed decisions.

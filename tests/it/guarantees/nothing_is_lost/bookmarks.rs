@@ -12,13 +12,13 @@ use futures_util::future::try_join_all;
 use jiff::Timestamp;
 use tokio::{
     sync::watch,
-    time::{self, Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 
 use super::Stream;
 use crate::{
     fixture::Fixture,
-    guarantees::support::HeldLock,
+    guarantees::support::{FrozenClock, HeldLock},
     harness::Caller,
     requests::write_secret,
     rng::seeded_rng,
@@ -35,9 +35,6 @@ const START_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The server's interval between bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
-
-const BLOCKED_PAGE_READS: &str = "SELECT count(*) FROM pg_stat_activity
-    WHERE datname = current_database() AND wait_event_type = 'Lock' AND query LIKE '%read_pages%'";
 
 /// Each stream gets one event while the bookmarks are due. Some events come before their stream's
 /// bookmark, and some after it.
@@ -126,12 +123,10 @@ async fn bookmark_does_not_cancel_a_read_that_has_started() {
     // The read starts late, so that the bookmark is due before the read can time out.
     let lead = Duration::from_secs(4);
     sleep_until(bookmark_time - lead).await;
+    let clock = FrozenClock::new();
     let lock = HeldLock::on_table(&database, "approvals").await;
     let release_after_the_bookmark_is_due = async {
-        database.until_count(BLOCKED_PAGE_READS, 1..).await;
-        time::pause();
-        time::advance(bookmark_time.saturating_duration_since(Instant::now())).await;
-        time::resume();
+        clock.advance_while_blocked(&database, "read_pages", lead).await;
         lock.release().await;
     };
     let (message, ()) = tokio::join!(stream.next(&draining), release_after_the_bookmark_is_due);

@@ -27,6 +27,14 @@ impl HeldLock {
         Self { session }
     }
 
+    /// Blocks every statement that takes the advisory lock with this key.
+    pub async fn advisory(database: &Database, key: i64) -> Self {
+        let session = database.connect().await;
+        let lock = format!("BEGIN; SELECT pg_advisory_xact_lock({key})");
+        session.batch_execute(&lock).await.unwrap();
+        Self { session }
+    }
+
     async fn on_row(database: &Database, table_and_condition: &str) -> Self {
         let session = database.connect().await;
         session.batch_execute("BEGIN").await.unwrap();

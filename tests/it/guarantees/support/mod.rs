@@ -1,5 +1,6 @@
 //! Helpers that the tests of several guarantees share.
 
+mod frozen_clock;
 mod held_lock;
 mod two_servers;
 
@@ -8,7 +9,7 @@ use approval_service::proto::envoy::{self, AttributeContext, CheckRequest, HttpR
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-pub use self::{held_lock::HeldLock, two_servers::TwoServers};
+pub use self::{frozen_clock::FrozenClock, held_lock::HeldLock, two_servers::TwoServers};
 use crate::{
     harness::Caller,
     poll::eventually,
