@@ -102,14 +102,15 @@ function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSign
   const isRpc = RPC_CONTENT_TYPE.test(response.req.headers["content-type"] ?? "");
   const { end, destroy } = response;
   const isBodyShort = watchBodyLength(response);
-  let hasEnded = false;
+  let hasFinalReport = false;
+  let isEnding = false;
   let abandonedTimer: NodeJS.Timeout | undefined;
   let earlierReport = Promise.resolve();
 
   return new Promise((resolve) => {
     function reportFinal(report: Report | undefined): void {
-      if (hasEnded) return;
-      hasEnded = true;
+      if (hasFinalReport) return;
+      hasFinalReport = true;
       clearTimeout(abandonedTimer);
       resolve(report && earlierReport.then(() => permit.tryReport(...report)));
     }
@@ -123,7 +124,7 @@ function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSign
     }
 
     function onClose(): void {
-      if (hasEnded) return;
+      if (hasFinalReport) return;
       const hadResponded = response.headersSent;
       abandonedTimer = setTimeout(() => {
         if (!hadResponded) reportBrokenOff();
@@ -136,13 +137,19 @@ function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSign
     // keeps running.
     response.end = function (this: ServerResponse, ...content: unknown[]) {
       const reportFor = isBodyShort(content) ? reportForShortBody : reportForStatus;
-      // This throws for an invalid chunk, and the framework then responds with an error.
-      const ended = Reflect.apply(end, this, content);
-      reportFinal(reportFor(response.statusCode, isRpc));
-      return ended;
+      isEnding = true;
+      try {
+        // This throws for an invalid chunk, and the framework then responds with an error.
+        const ended = Reflect.apply(end, this, content);
+        reportFinal(reportFor(response.statusCode, isRpc));
+        return ended;
+      } finally {
+        isEnding = false;
+      }
     } as typeof end;
     response.destroy = function (this: ServerResponse, error?: Error) {
-      reportFinal(reportForIncomplete(response, isRpc));
+      // Under Fastify's `inject`, which Lambda adapters use too, `end` destroys every response.
+      if (!isEnding) reportFinal(reportForIncomplete(response, isRpc));
       return destroy.call(this, error);
     };
 

@@ -253,6 +253,18 @@ for (const start of [expressApp, fastifyApp, fastifyHttp2App]) {
   });
 }
 
+test("a complete response succeeds under Fastify's inject, which destroys it", async (t) => {
+  const { gate, operation, approval } = await approvedOperation(t);
+  const app = fastify().delete("/", { preHandler: forFastify.gated(gate, operation) }, async () => "done");
+  t.after(() => app.close());
+
+  const response = await app.inject({ method: "DELETE", url: "/" });
+
+  assert.equal(response.body, "done");
+  assert.equal(await untilReported(approval), "SUCCEEDED: HTTP 200");
+  assert.equal(gate.reports.length, 1);
+});
+
 test("a client that left before the middleware ran causes no call", async (t) => {
   const { gate, operation } = await approvedOperation(t);
   const app = express().delete("/", (_request, response, next) => {
