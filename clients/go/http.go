@@ -145,13 +145,14 @@ type recorder struct {
 	bytesWritten   int64
 	isHijacked     bool
 	hasReturned    bool // false after a panic
+	hasFlushed     bool // a flush sends 200 if no status was set
 	hasFailedWrite bool
 	hasLateError   bool // an error status came too late to be sent
 	watchesClient  bool // the handler has called CloseNotify
 }
 
 func (r *recorder) WriteHeader(status int) {
-	if r.status == 0 && status >= 200 {
+	if r.status == 0 && status >= 200 && !r.hasFlushed {
 		r.status = status
 	} else if status >= 400 {
 		r.hasLateError = true
@@ -177,7 +178,12 @@ func (r *recorder) Flush() {
 // FlushError exists because http.ResponseController prefers it to Flush.
 func (r *recorder) FlushError() error {
 	err := http.NewResponseController(r.ResponseWriter).Flush()
-	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+
+	r.hasFlushed = true
+	if err != nil {
 		r.hasFailedWrite = true
 	}
 	return err

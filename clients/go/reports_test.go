@@ -32,6 +32,10 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 		fmt.Fprint(w, "progress")
 		http.Error(w, "the disk is full", http.StatusInternalServerError)
 	}
+	notFoundAfterAFlush := func(w http.ResponseWriter, r *http.Request) {
+		w.(http.Flusher).Flush()
+		http.NotFound(w, r)
+	}
 	for name, c := range map[string]struct {
 		contentType string
 		handler     http.HandlerFunc
@@ -42,6 +46,7 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 		"error in echo":  {"", func(http.ResponseWriter, *http.Request) {}, approvals.Unknown},
 		"cancelled":      {"", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(499) }, approvals.Unknown},
 		"late error":     {"", failAfterTheHeaders, approvals.Unknown},
+		"late 404":       {"", notFoundAfterAFlush, approvals.Unknown},
 		"gRPC":           {"application/grpc", failInTrailers, approvals.Unknown},
 		"gRPC-Web":       {"Application/GRPC-Web+proto", writeBody, approvals.Unknown},
 		"Connect stream": {"application/connect+json", writeBody, approvals.Unknown},
