@@ -211,6 +211,7 @@ async fn check(bench: &Bench, count: usize) -> Figures {
         connections.push(Grpc::new(channel));
     }
     let callers = (0..count).map(|number| connections[number % connections.len()].clone());
+
     let headers =
         HEADERS.iter().map(|(key, value)| Header { key: (*key).into(), value: (*value).into() });
     let http = HttpRequest {
@@ -228,6 +229,7 @@ async fn check(bench: &Bench, count: usize) -> Figures {
     });
     // A message that consists of these bytes.
     let asked = Struct::from_encoded(CheckRequest { attributes }.encode_to_vec());
+
     let token: MetadataValue<_> = "Bearer backend-token-for-benches".parse().unwrap();
     let path = PathAndQuery::from_static("/envoy.service.auth.v3.Authorization/Check");
     measure("check", callers.collect(), usize::MAX, move |mut caller, _| {
@@ -278,6 +280,7 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Chi
         free.local_addr().unwrap().port()
     };
     let authority = bench.servers[0].address.rsplit(':').next().unwrap();
+
     // In this order, no port that the system assigns can be mistaken for one of the example's.
     let mut config = config
         .replace("  - name: backend\n", &format!("  - name: backend\n{cluster}"))
@@ -289,12 +292,14 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Chi
         let to = config.find("- name: envoy.filters.http.router").unwrap();
         config.replace_range(from..to, "");
     }
+
     let program = Command::new(root.join("scripts/tool")).arg("envoy").output().await.unwrap();
     let program = String::from_utf8(program.stdout).unwrap();
     let mut command = Command::new(program.trim());
     command.args(["--disable-hot-restart", "--concurrency", "1", "--config-yaml", &config]);
     command.env("BACKEND", "backend-token-for-benches").kill_on_drop(true);
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+
     let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
     while let Some(line) = log.next_line().await.unwrap() {
         if line.contains("starting main dispatch loop") {
