@@ -62,8 +62,8 @@ with subprocess.Popen([sys.executable, "server.py", address], stdin=subprocess.P
 print(f"{grpc.__version__}, {sys.argv[1]} backoff: {code}")
 PYTHON
 
-got=$(for version in 1.76.0 1.80.0; do
-    venv/bin/pip install --quiet --disable-pip-version-check "grpcio==$version"
+got=$(for package in grpcio==1.76.0 grpcio==1.80.0; do
+    venv/bin/pip install --quiet --disable-pip-version-check "$package"
     venv/bin/python client.py default
     venv/bin/python client.py short
 done)
