@@ -721,7 +721,9 @@ type Event_Ancestor struct {
 	// only namespace and id are set.
 	//
 	// If workspace_ids has a workspace outside the subscriber's roles, the
-	// subscriber also gets this for each move that may have taken it there.
+	// subscriber also gets this for each move that may have taken that
+	// workspace out of the roles' subtrees, or one of those subtrees out of
+	// that workspace.
 	Ancestor *Workspace `protobuf:"bytes,14,opt,name=ancestor,proto3,oneof"`
 }
 

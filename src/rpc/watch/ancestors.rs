@@ -30,8 +30,8 @@ pub(super) struct Ancestors {
     watched: StopFilter,
     /// Set if the filter names a workspace outside the subscriber's roles, and holds the ancestors
     /// of the roles' workspaces. A stream must not reveal where the named workspace is. So the
-    /// stream gets every move that may have hidden the workspace: each move out of the roles'
-    /// subtrees, and each move of these ancestors.
+    /// stream gets every move that may have separated that workspace from the roles' subtrees: each
+    /// move out of the subtrees, of their roots, and of these ancestors.
     hidden: Option<StopFilter>,
     /// The ancestors were read after this revision had been committed.
     revision: i64,
@@ -117,7 +117,12 @@ impl Ancestors {
             return false;
         };
         let scope = &filter.read_scope.scope;
-        of_roles.matches_move(moved) || scope.covers(from) && !scope.covers(to)
+        let leaves_roles = scope.covers(from) && !scope.covers(to);
+        // An ancestor may have taken a root out of the filter before the root itself moved. That
+        // earlier move no longer matches, so the root's move must report the change.
+        let moves_root = filter.include_descendants
+            && scope.roots().unwrap_or_default().contains(&moved.workspace_id);
+        of_roles.matches_move(moved) || leaves_roles || moves_root
     }
 
     /// Whether they must be read again before they are matched with this event or a later one.

@@ -156,6 +156,24 @@ async fn filter_outside_the_roles_gets_the_same_moves_wherever_its_workspace_is(
 }
 
 #[tokio::test]
+async fn offline_subscriber_gets_the_move_that_hid_an_ancestors_move() {
+    let Fixture { server, alice, admin, .. } = start().await;
+    let lead = server.caller("tree-approver").await;
+    let cursor = current_cursor(&lead).await;
+
+    // The first move takes `tree` out of `top`. After the second, `org` is no ancestor of `tree`.
+    admin.put_workspace("org", "").await.unwrap();
+    admin.put_workspace("tree", "other").await.unwrap();
+    alice.stop("", "sam").await.unwrap();
+
+    for workspace in ["top", "unregistered"] {
+        let request = WatchApprovalsRequest { after_cursor: cursor.clone(), ..subtree(workspace) };
+        let mut stream = lead.watch(request).await.unwrap();
+        assert_eq!(workspaces_until_namespace_stop(&mut stream).await, ["tree"], "{workspace}");
+    }
+}
+
+#[tokio::test]
 async fn webhook_gets_only_the_id_of_a_moved_ancestor() {
     let mut webhook = Receiver::new().await;
     let url = format!("http://{}", webhook.address);
