@@ -147,15 +147,15 @@ type recorder struct {
 	hasReturned    bool // false after a panic
 	hasFlushed     bool // a flush sends 200 if no status was set
 	hasFailedWrite bool
-	hasLateError   bool // an error status came too late to be sent
+	hasLateStatus  bool // another status came too late to be sent
 	watchesClient  bool // the handler has called CloseNotify
 }
 
 func (r *recorder) WriteHeader(status int) {
 	if r.status == 0 && status >= 200 && !r.hasFlushed {
 		r.status = status
-	} else if status >= 400 {
-		r.hasLateError = true
+	} else if status >= 200 && status != cmp.Or(r.status, http.StatusOK) {
+		r.hasLateStatus = true
 	}
 	r.ResponseWriter.WriteHeader(status)
 }
@@ -226,6 +226,8 @@ func (r *recorder) outcome(hasClientLeft bool) *report {
 		return &report{Unknown, "the handler did not respond"}
 	case r.isRPC:
 		return &report{Unknown, detail + ", the RPC's result was not read"}
+	case r.hasLateStatus:
+		return &report{Unknown, detail + incompleteSuffix}
 	case r.status == http.StatusAccepted:
 		// The handler has queued a job, which can report its own result.
 		return nil
@@ -233,7 +235,7 @@ func (r *recorder) outcome(hasClientLeft bool) *report {
 		// 207 can list failures in its body. A call that timed out or was cancelled may have run.
 		return &report{Unknown, detail}
 	case r.status < 300 || r.status == http.StatusSeeOther:
-		if r.hasLateError || r.isBodyIncomplete(hasClientLeft) {
+		if r.isBodyIncomplete(hasClientLeft) {
 			return &report{Unknown, detail + incompleteSuffix}
 		}
 		return &report{Succeeded, detail}

@@ -36,6 +36,19 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 		w.(http.Flusher).Flush()
 		http.NotFound(w, r)
 	}
+	acceptAfterAFlush := func(w http.ResponseWriter, _ *http.Request) {
+		w.(http.Flusher).Flush()
+		w.WriteHeader(http.StatusAccepted)
+		fmt.Fprint(w, "queued")
+	}
+	succeedAfterARefusal := func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "the handler forgets to return here", http.StatusBadRequest)
+		w.WriteHeader(http.StatusOK)
+	}
+	failAfterAccepting := func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusAccepted)
+		http.Error(w, "the queue is full", http.StatusInternalServerError)
+	}
 	for name, c := range map[string]struct {
 		contentType string
 		handler     http.HandlerFunc
@@ -47,6 +60,9 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 		"cancelled":      {"", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(499) }, approvals.Unknown},
 		"late error":     {"", failAfterTheHeaders, approvals.Unknown},
 		"late 404":       {"", notFoundAfterAFlush, approvals.Unknown},
+		"late 202":       {"", acceptAfterAFlush, approvals.Unknown},
+		"200 after 400":  {"", succeedAfterARefusal, approvals.Unknown},
+		"500 after 202":  {"", failAfterAccepting, approvals.Unknown},
 		"gRPC":           {"application/grpc", failInTrailers, approvals.Unknown},
 		"gRPC-Web":       {"Application/GRPC-Web+proto", writeBody, approvals.Unknown},
 		"Connect stream": {"application/connect+json", writeBody, approvals.Unknown},

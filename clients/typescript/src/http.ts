@@ -6,7 +6,13 @@ import { isDisconnected, watchBodyLength } from "./body-length.js";
 import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
 import type { Operation } from "./operation.js";
-import { type Report, reportForIncomplete, reportForShortBody, reportForStatus } from "./results.js";
+import {
+  type Report,
+  reportForIncomplete,
+  reportForLateStatus,
+  reportForShortBody,
+  reportForStatus,
+} from "./results.js";
 
 /** gRPC and Connect streams answer a failure with status 200. */
 const RPC_CONTENT_TYPE = /^application\/(grpc|connect\+)/i;
@@ -102,23 +108,30 @@ function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSign
   const isRpc = RPC_CONTENT_TYPE.test(response.req.headers["content-type"] ?? "");
   const { end, destroy } = response;
   const isBodyShort = watchBodyLength(response);
+  const sentStatus = watchSentStatus(response);
   let hasFinalReport = false;
   let isEnding = false;
   let abandonedTimer: NodeJS.Timeout | undefined;
   let earlierReport = Promise.resolve();
 
+  function unlessStatusIsLate(ofCurrentStatus: Report | undefined): Report | undefined {
+    return sentStatus() === response.statusCode ? ofCurrentStatus : reportForLateStatus(sentStatus());
+  }
+
   return new Promise((resolve) => {
-    function reportFinal(report: Report | undefined): void {
+    function reportFinal(ofCurrentStatus: Report | undefined): void {
       if (hasFinalReport) return;
       hasFinalReport = true;
       clearTimeout(abandonedTimer);
+
+      const report = unlessStatusIsLate(ofCurrentStatus);
       resolve(report && earlierReport.then(() => permit.tryReport(...report)));
     }
 
     // The handler may have died, or only its client may have gone. If the handler still ends the
     // response, that result replaces the unknown one.
     function reportBrokenOff(): void {
-      const report = reportForIncomplete(response, isRpc);
+      const report = unlessStatusIsLate(reportForIncomplete(response, isRpc));
       if (report?.[0] === "unknown") earlierReport = permit.tryReportUnknown(report[1]);
       else reportFinal(report);
     }
@@ -156,6 +169,23 @@ function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSign
     if (closed.aborted) onClose();
     else closed.addEventListener("abort", onClose);
   });
+}
+
+/**
+ * Returns a function that gives the status that was sent, or else the current one. Node lets a
+ * handler change `statusCode` after the headers have been sent.
+ */
+function watchSentStatus(response: ServerResponse): () => number {
+  const { writeHead } = response;
+  let sentStatus: number | undefined;
+
+  response.writeHead = function (this: ServerResponse, ...head: unknown[]) {
+    const written = Reflect.apply(writeHead, this, head);
+    if (response.headersSent) sentStatus ??= response.statusCode;
+    return written;
+  } as typeof writeHead;
+
+  return () => sentStatus ?? response.statusCode;
 }
 
 /** The response to a request whose operation is held. */

@@ -45,3 +45,8 @@ export function reportForShortBody(status: number, isRpc: boolean): Report | und
   const report = reportForStatus(status, isRpc);
   return report?.[0] === "succeeded" ? ["unknown", `${report[1]}, the response did not complete`] : report;
 }
+
+/** The report for a handler that set another status after `sentStatus` had been sent. */
+export function reportForLateStatus(sentStatus: number): Report {
+  return ["unknown", `HTTP ${sentStatus}, the response did not complete`];
+}

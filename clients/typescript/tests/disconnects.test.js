@@ -214,6 +214,27 @@ for (const start of [expressApp, fastifyApp, fastifyHttp2App]) {
     assert.equal(await untilReported(approval), "UNKNOWN: HTTP 500");
   });
 
+  test(`${start.name}: a status that is set after the headers makes the result unknown`, async (t) => {
+    for (const [sentStatus, lateStatus] of [
+      [200, 404],
+      [200, 202],
+      [500, 200],
+    ]) {
+      const { gate, operation, approval } = await approvedOperation(t);
+      const app = await start(t, gate, operation, (response) => {
+        response.statusCode = sentStatus;
+        response.write("progress");
+        response.statusCode = lateStatus;
+        response.end("done");
+      });
+
+      const client = app.send();
+
+      assert.equal(await untilReported(approval), `UNKNOWN: HTTP ${sentStatus}, the response did not complete`);
+      client.destroy();
+    }
+  });
+
   test(`${start.name}: close waits for a handler whose client left during the response`, async (t) => {
     const { gate, operation, approval } = await approvedOperation(t);
     let running;
@@ -250,6 +271,25 @@ for (const start of [expressApp, fastifyApp, fastifyHttp2App]) {
     await once(steps, "determined");
 
     assert.equal(gate.calls.length, 0);
+  });
+}
+
+for (const lateStatus of [409, 500]) {
+  test(`an error handler's ${lateStatus} is not reported if the client already has a 200`, async (t) => {
+    const { gate, operation, approval } = await approvedOperation(t);
+    const app = express().set("env", "test");
+    app.delete("/", forExpress.gated(gate, operation), (_request, response) => {
+      response.write("progress");
+      throw new Error("the second step failed");
+    });
+    app.use((error, _request, response, _next) => response.status(lateStatus).json({ message: error.message }));
+    const server = app.listen(0, "127.0.0.1");
+    await once(server, "listening");
+    t.after(() => server.close());
+
+    sendHttp1(`http://127.0.0.1:${server.address().port}`);
+
+    assert.equal(await untilReported(approval), INCOMPLETE);
   });
 }
 
