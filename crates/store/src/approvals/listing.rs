@@ -287,16 +287,20 @@ impl PageScan<'_> {
             return Ok((window, next));
         }
 
-        let mut window = Vec::new();
-        if *budget_uses != BudgetUses::Only {
-            window = newest(on, namespace, source, start..before, size, with_names).await?;
-        }
-        if *budget_uses != BudgetUses::Excluded {
-            let ids = last_if_full(&window).unwrap_or(start)..before;
-            window.extend(uses::newest(on, namespace, source, ids, size, with_names).await?);
-            window.sort_by_key(|one| Reverse(one.id));
-            window.truncate(size);
-        }
+        let read_approvals = newest(on, namespace, source, start..before, size, with_names);
+        let read_uses = uses::newest(on, namespace, source, start..before, size, with_names);
+        let window = match budget_uses {
+            BudgetUses::Excluded => read_approvals.await?,
+            BudgetUses::Only => read_uses.await?,
+            BudgetUses::Included => {
+                let (approvals, uses) = tokio::join!(biased; read_approvals, read_uses);
+                let mut both = approvals?;
+                both.extend(uses?);
+                both.sort_by_key(|one| Reverse(one.id));
+                both.truncate(size);
+                both
+            }
+        };
 
         let next = last_if_full(&window).or(lists_earlier_requests.then_some(start));
         Ok((window, next))
