@@ -199,7 +199,10 @@ impl Connector {
         let attempt_after = |delay: Duration, index: usize| {
             let attempt = attempt(self.hosts[index].clone());
             async move {
-                tokio::time::sleep(delay).await;
+                // Even a sleep of zero waits for the timer's next tick.
+                if !delay.is_zero() {
+                    tokio::time::sleep(delay).await;
+                }
                 let attempted = tokio::time::timeout(self.connect_timeout(), attempt).await;
                 (index, attempted.unwrap_or_else(|_| Err(timeout_error())))
             }
