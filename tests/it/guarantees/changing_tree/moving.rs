@@ -104,6 +104,7 @@ async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
         // A filter must not confirm a guess of the new parent.
         (&tenant.lead, guess, &[("last", "tree")]),
     ] {
+        let is_guess = !workspace_ids.is_empty();
         let request = proto::WatchApprovalsRequest {
             workspace_ids,
             include_descendants: true,
@@ -113,8 +114,10 @@ async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
         for &(id, parent_id) in expected {
             // A filter outside the caller's roles also gets the same ancestors for every guess.
             let moved = loop {
-                if let Some(Subject::Workspace(moved)) = next_event(&mut stream).await.subject {
-                    break moved;
+                match next_event(&mut stream).await.subject {
+                    Some(Subject::Workspace(moved)) => break moved,
+                    Some(Subject::Ancestor(moved)) if is_guess => assert_eq!(moved.parent_id, ""),
+                    other => panic!("not a move: {other:?}"),
                 }
             };
             assert_eq!(moved.id, id);

@@ -84,6 +84,7 @@ async fn stop_survives_a_crash() {
     let Fixture { database, mut server, backend, alice, .. } = Fixture::spawn().await;
     backend.obtain_approval(&alice, delete_workspace("w1")).await;
     let stop_id = alice.stop("", "").await.unwrap();
+    database.until_swept().await;
 
     server.child.kill().await.unwrap();
     let restarted = ServerBuilder::new(&database.url).spawn().await;
