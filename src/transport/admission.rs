@@ -11,7 +11,7 @@ use approval_engine::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::limits::CallSlot;
+use super::{limits::CallSlot, wait_quota::QueuedRead};
 
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,6 +27,8 @@ const MAX_URGENT_BYTES: usize = 32 * 1024;
 #[derive(Default)]
 pub(super) struct Admission {
     write_turn: Option<Turn>,
+    /// Kept until the handler ends, because a long read queues again between its chunks.
+    queued_read: Option<QueuedRead>,
     /// How long the call has queued. `None` if it needed no turn.
     pub(super) waited: Option<Duration>,
 }
@@ -54,7 +56,7 @@ impl Admission {
         let start = Instant::now();
         let queue = turns.queue(caller.principal(), class);
         let must_queue = class == Class::Read && queue.free_turns() == 0;
-        let _queued = if must_queue { Some(slot.queue_read(caller.principal())?) } else { None };
+        let queued_read = must_queue.then(|| slot.queue_read(caller.principal())).transpose()?;
         // Boxed, so that small writes need no memory for it.
         let turn = Box::pin(wait_for_turn(&queue, stops, deadline)).await?;
         let waited = Some(start.elapsed());
@@ -65,14 +67,15 @@ impl Admission {
 
         if matches!(class, Class::Read | Class::Start) {
             caller.call().keep_turn(turn);
-            return Ok(Self { write_turn: None, waited });
+            return Ok(Self { write_turn: None, queued_read, waited });
         }
-        Ok(Self { write_turn: Some(turn), waited })
+        Ok(Self { write_turn: Some(turn), queued_read, waited })
     }
 
     /// Runs a handler. A write's turn ends as soon as the handler first waits for anything, so a
     /// locked log or a slow database never holds up the principal's other writes.
     pub(super) async fn run<T>(self, handler: impl Future<Output = T>) -> T {
+        let _queued_read = self.queued_read;
         let mut turn = self.write_turn;
         let mut handler = pin!(handler);
         poll_fn(|cx| {

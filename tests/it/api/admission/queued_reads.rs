@@ -68,6 +68,20 @@ async fn queued_reads_leave_half_of_the_calls_for_the_gate_and_stops() {
     alice.stop("", "").await.unwrap();
 }
 
+/// Otherwise, long reads that queue again between their chunks could take all calls.
+#[tokio::test]
+async fn read_that_has_queued_keeps_its_place_while_it_runs() {
+    let (Fixture { database, alice, .. }, turns, held) = start().await;
+    let _reads = queue_reads(&alice, &turns, 8).await;
+    let session = database.connect().await;
+    session.batch_execute("BEGIN; LOCK TABLE approval_authority.approvals").await.unwrap();
+
+    drop(held);
+    turns.until_waiting(6).await;
+
+    assert_read_is_refused(&alice).await;
+}
+
 #[tokio::test]
 async fn finished_reads_give_their_places_back() {
     let (Fixture { alice, .. }, turns, held) = start().await;
