@@ -252,6 +252,9 @@ fn is_transient(code: &SqlState) -> bool {
     // and system errors; a server that has become a standby.
     matches!(class, "08" | "40" | "53" | "57" | "58")
         || *code == SqlState::READ_ONLY_SQL_TRANSACTION
+        // Another statement of the pipeline has failed, usually by a timeout. It may be a later one
+        // in the code, because a statement that is not yet prepared takes two round trips.
+        || *code == SqlState::IN_FAILED_SQL_TRANSACTION
         // This server was frozen, and PostgreSQL has rolled back.
         || *code == SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT
         // The `transaction_timeout` of PostgreSQL 17 and newer.

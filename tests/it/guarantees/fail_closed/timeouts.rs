@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use approval_client::proto::ApprovalState;
+use approval_client::proto::{ApprovalState, ListApprovalsRequest};
 use approval_core::{
     approval::{Decision, gate::GateOutcome},
     error::Error,
@@ -11,10 +11,12 @@ use approval_engine::auth::commit_permissions::CommitPermissions;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
+use tonic::Code;
 
 use crate::{
     fixture::Fixture,
     guarantees::support::{COUNT_APPROVALS, HeldLock},
+    harness::assert_error,
     requests::delete_workspace,
     service::{Service, call},
 };
@@ -116,4 +118,18 @@ async fn call_that_times_out_between_its_steps_reports_its_request_and_consumes_
     assert_eq!(next_step().await, Err(Error::TimedOutAfterRequest));
     let retry = service.require(call()).await;
     assert!(matches!(retry, Ok(GateOutcome::Approved { replayed: false, .. })), "{retry:?}");
+}
+
+/// On a new connection, the list's second statement times out while it is being prepared. Its first
+/// statement is sent after that, and finds the transaction aborted.
+#[tokio::test]
+async fn list_that_times_out_behind_a_table_lock_can_be_retried() {
+    let Fixture { database, alice, .. } = Fixture::new().await;
+    let lock = HeldLock::on_table(&database, "approvals").await;
+
+    let listed = alice.list(ListApprovalsRequest::default()).await;
+    assert_error(listed, Code::Unavailable, "STORE_UNAVAILABLE");
+
+    lock.release().await;
+    assert!(alice.listed().await.is_empty());
 }
