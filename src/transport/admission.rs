@@ -27,7 +27,8 @@ const MAX_URGENT_BYTES: usize = 32 * 1024;
 #[derive(Default)]
 pub(super) struct Admission {
     write_turn: Option<Turn>,
-    /// Kept until the handler ends, because a long read queues again between its chunks.
+    /// The call keeps this permit until its handler ends, because a long read queues again between
+    /// its chunks.
     queued_read: Option<QueuedRead>,
     /// How long the call has queued. `None` if it needed no turn.
     pub(super) waited: Option<Duration>,

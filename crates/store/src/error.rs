@@ -252,8 +252,8 @@ fn is_transient(code: &SqlState) -> bool {
     // and system errors; a server that has become a standby.
     matches!(class, "08" | "40" | "53" | "57" | "58")
         || *code == SqlState::READ_ONLY_SQL_TRANSACTION
-        // Another statement of the pipeline has failed, usually by a timeout. It may be a later one
-        // in the code, because a statement that is not yet prepared takes two round trips.
+        // Another statement of the pipeline has failed, usually with a timeout. On a new
+        // connection, preparing the statements changes their order, so we may see this error first.
         || *code == SqlState::IN_FAILED_SQL_TRANSACTION
         // This server was frozen, and PostgreSQL has rolled back.
         || *code == SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT

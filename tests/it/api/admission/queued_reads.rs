@@ -68,7 +68,7 @@ async fn queued_reads_leave_half_of_the_calls_for_the_gate_and_stops() {
     alice.stop("", "").await.unwrap();
 }
 
-/// Otherwise, long reads that queue again between their chunks could take all calls.
+/// Long reads queue again between their chunks, and must not use up the principal's calls.
 #[tokio::test]
 async fn read_that_has_queued_keeps_its_place_while_it_runs() {
     let (Fixture { database, alice, .. }, turns, held) = start().await;
