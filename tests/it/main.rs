@@ -20,8 +20,8 @@ mod support;
 
 // Short paths for the shared helpers.
 use support::{
-    certificates, database, documents, edit, evidence, export, fixture, gate, harness, history,
-    hook, metrics, notify,
+    certificates, database, documents, edit, evidence, export, fixture, gate, harness, held_lock,
+    history, hook, metrics, notify,
     peers::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy,

@@ -9,6 +9,7 @@ pub mod export;
 pub mod fixture;
 pub mod gate;
 pub mod harness;
+pub mod held_lock;
 pub mod history;
 pub mod hook;
 pub mod metrics;

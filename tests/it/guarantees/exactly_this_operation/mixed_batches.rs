@@ -15,7 +15,8 @@ use futures_util::future::{join_all, try_join_all};
 use uuid::Uuid;
 
 use crate::{
-    guarantees::support::{COUNT_APPROVALS, COUNT_BATCHES, HeldLock},
+    guarantees::support::{COUNT_APPROVALS, COUNT_BATCHES},
+    held_lock::HeldLock,
     service::{Service, call, principal, verdict},
 };
 

@@ -12,7 +12,7 @@ use tokio::{
 use super::timeouts::HttpCall;
 use crate::{
     fixture::Fixture,
-    guarantees::support::HeldLock,
+    held_lock::HeldLock,
     poll::eventually,
     requests::{delete_workspace, with_wait},
     watch::{self, next_stop_event},

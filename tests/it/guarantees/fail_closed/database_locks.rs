@@ -20,7 +20,8 @@ use super::database_outages::CALL_DEADLINE;
 use crate::{
     database::{self, Database},
     fixture::Fixture,
-    guarantees::support::{FrozenClock, HeldLock},
+    guarantees::support::FrozenClock,
+    held_lock::HeldLock,
     poll::eventually,
     relay::Relay,
     requests::{delete_workspace, write_secret},

@@ -14,8 +14,9 @@ use crate::{
     database::Database,
     edit::{Edit, inline},
     fixture::Fixture,
-    guarantees::support::{HeldLock, TwoServers, envoy_check, join_and_wait},
+    guarantees::support::{TwoServers, envoy_check, join_and_wait},
     harness::{Caller, assert_error, assert_stopped, binding, request},
+    held_lock::HeldLock,
     requests::{delete_workspace, naming, ungated},
     server::{ServerBuilder, policy_text, tokens_text},
 };

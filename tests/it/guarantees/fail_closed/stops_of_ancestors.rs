@@ -9,8 +9,8 @@ use tonic::{Code, Streaming};
 
 use crate::{
     fixture::Fixture,
-    guarantees::support::HeldLock,
     harness::assert_error,
+    held_lock::HeldLock,
     watch::{self, next_stop_event},
 };
 

@@ -15,8 +15,9 @@ use tonic::Code;
 
 use crate::{
     fixture::Fixture,
-    guarantees::support::{COUNT_APPROVALS, HeldLock},
+    guarantees::support::COUNT_APPROVALS,
     harness::assert_error,
+    held_lock::HeldLock,
     requests::delete_workspace,
     service::{Service, call},
 };

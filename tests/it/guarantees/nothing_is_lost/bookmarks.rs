@@ -18,8 +18,9 @@ use tokio::{
 use super::Stream;
 use crate::{
     fixture::Fixture,
-    guarantees::support::{FrozenClock, HeldLock},
+    guarantees::support::FrozenClock,
     harness::Caller,
+    held_lock::HeldLock,
     requests::write_secret,
     rng::seeded_rng,
     server::ServerBuilder,

@@ -7,8 +7,8 @@ use tonic::Code;
 use crate::{
     database::Database,
     fixture::Fixture,
-    guarantees::support::HeldLock,
     harness::assert_error,
+    held_lock::HeldLock,
     requests::delete_workspace,
     server::ServerBuilder,
     watch::{after, events, from, next, revision},

@@ -14,7 +14,7 @@ use futures_util::{FutureExt, future::join_all};
 use tokio::time::timeout;
 
 use crate::{
-    guarantees::support::HeldLock,
+    held_lock::HeldLock,
     service::{Service, call, principal},
 };
 

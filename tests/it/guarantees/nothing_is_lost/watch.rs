@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::{expect_bookmark, expect_event, expect_pending_approval};
 use crate::{
     fixture::Fixture,
-    guarantees::support::HeldLock,
+    held_lock::HeldLock,
     requests::{delete_workspace, in_namespace},
     watch::{after, events, from, next, revision},
 };

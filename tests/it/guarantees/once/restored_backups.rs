@@ -14,8 +14,9 @@ use uuid::Uuid;
 use crate::{
     database::Database,
     fixture::Fixture,
-    guarantees::support::{COUNT_APPROVALS, HeldLock},
+    guarantees::support::COUNT_APPROVALS,
     harness::assert_error,
+    held_lock::HeldLock,
     poll::eventually,
     program::{Person, RESUME_RESTORE, refuses},
     requests::{delete_workspace, in_namespace, ungated, with_key},

@@ -1,7 +1,6 @@
 //! Helpers that the tests of several guarantees share.
 
 mod frozen_clock;
-mod held_lock;
 mod two_servers;
 
 use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
@@ -9,7 +8,7 @@ use approval_service::proto::envoy::{self, AttributeContext, CheckRequest, HttpR
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-pub use self::{frozen_clock::FrozenClock, held_lock::HeldLock, two_servers::TwoServers};
+pub use self::{frozen_clock::FrozenClock, two_servers::TwoServers};
 use crate::{
     harness::Caller,
     poll::eventually,
