@@ -19,6 +19,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, assert_error, refusal, request},
+    held_lock::HeldLock,
     metrics::until_waiting,
     poll::eventually,
     server::{LIMITS, ServerBuilder},
@@ -138,9 +139,7 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
 
-    let session = database.connect().await;
-    let lock = "BEGIN; LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
-    session.batch_execute(lock).await.unwrap();
+    let lock = HeldLock::on_table(&database, "approvals").await;
 
     let mut peer = Peer::new(server.address, &[]).await;
     for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
@@ -165,7 +164,7 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
         Code::ResourceExhausted,
     );
 
-    session.batch_execute("ROLLBACK").await.unwrap();
+    lock.release().await;
     eventually("their work is done", async || list().await.is_ok()).await;
 }
 

@@ -10,6 +10,7 @@ use super::AliceTurns;
 use crate::{
     fixture::Fixture,
     harness::{Caller, assert_error, binding, request},
+    held_lock::HeldLock,
     poll::eventually,
     requests::{in_namespace, with_wait},
     server::{LIMITS, policy_text},
@@ -73,8 +74,7 @@ async fn queued_reads_leave_half_of_the_calls_for_the_gate_and_stops() {
 async fn read_that_has_queued_keeps_its_place_while_it_runs() {
     let (Fixture { database, alice, .. }, turns, held) = start().await;
     let _reads = queue_reads(&alice, &turns, 8).await;
-    let session = database.connect().await;
-    session.batch_execute("BEGIN; LOCK TABLE approval_authority.approvals").await.unwrap();
+    let _lock = HeldLock::on_table(&database, "approvals").await;
 
     drop(held);
     turns.until_waiting(6).await;

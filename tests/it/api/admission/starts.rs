@@ -17,6 +17,7 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::refusal,
+    held_lock::HeldLock,
     poll::eventually,
     relay::Relay,
     server::{LIMITS, ServerBuilder},
@@ -114,9 +115,7 @@ async fn start_that_is_cancelled_in_the_queue_reads_nothing() {
 #[tokio::test]
 async fn cancelled_start_keeps_its_turn_until_its_read_has_ended() {
     let (Fixture { database, alice, .. }, turns) = start().await;
-    let session = database.connect().await;
-    let lock = "BEGIN; LOCK TABLE approval_authority.workspaces";
-    session.batch_execute(lock).await.unwrap();
+    let lock = HeldLock::on_table(&database, "workspaces").await;
     let mut request = watch::from(WatchStart::Pending);
     request.workspace_ids = vec!["w1".to_owned()];
     let queue = turns.queue(Start);
@@ -129,7 +128,7 @@ async fn cancelled_start_keeps_its_turn_until_its_read_has_ended() {
     alice.approvals.clone().get_policy(GetPolicyRequest::default()).await.unwrap();
     assert_eq!(queue.free_turns(), 1);
 
-    drop(session);
+    lock.release().await;
     turns.hold(&[Start]).await;
 }
 

@@ -16,6 +16,7 @@ use crate::{
     edit::Edit,
     evidence::CONFIG,
     harness::{assert_error, request},
+    held_lock::HeldLock,
     metrics::until_failing,
     poll::eventually,
     program::{Person, RESUME_RESTORE, refuses},
@@ -104,16 +105,15 @@ async fn two_servers_sign_one_history() {
 #[ignore = "slow"]
 async fn one_server_at_a_time_appends_to_a_tree() {
     let site = SigningDeployment::new().await;
-    let holder = site.database.connect().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
-    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.tree_tiles").await.unwrap();
+    let lock = HeldLock::on_table(&site.database, "tree_tiles").await;
     one_operation(&server, "w2").await;
     site.database.until_a_lock_is_waited_for().await;
     let grown = site.database.store().grow_trees(&[(&tree, None)]).await.unwrap();
     assert!(matches!(grown[..], [Growth::Skipped]), "the server holds the lock: {grown:?}");
-    holder.batch_execute("ROLLBACK").await.unwrap();
+    lock.release().await;
     assert_eq!(verified(&site).await.verified, 8);
 }
 
@@ -122,7 +122,6 @@ async fn changed_logs_are_signed_together() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
-    let holder = site.database.connect().await;
 
     // The first tenant has more events than its share of a batch.
     let tenants = (0..100).chain([0; 50]).enumerate();
@@ -134,9 +133,9 @@ async fn changed_logs_are_signed_together() {
     });
 
     // However slow the calls are, the signer finds their events all at once.
-    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.trees").await.unwrap();
+    let lock = HeldLock::on_table(&site.database, "trees").await;
     join_all(calls.map(|call| backend.require_pending(call))).await;
-    holder.batch_execute("ROLLBACK").await.unwrap();
+    lock.release().await;
 
     let signed = "SELECT coalesce(sum(signed_size), 0)::bigint FROM approval_authority.trees";
     site.database.until_count(signed, 150..).await;

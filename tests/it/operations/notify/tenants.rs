@@ -14,6 +14,7 @@ use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
     harness::{request, request_with},
+    held_lock::HeldLock,
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     poll::eventually,
     requests::{for_person, in_namespace},
@@ -95,14 +96,13 @@ async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
         .await;
     without.drain().await;
 
-    let holder = database.connect().await;
-    holder.batch_execute("BEGIN; LOCK approval_authority.endpoint_cursors").await.unwrap();
+    let lock = HeldLock::on_table(&database, "endpoint_cursors").await;
     let mut receiver = Receiver::new().await;
     let server = Endpoint::audit(&receiver).quick_server(&database.url).await;
     let backend = server.caller("backend").await;
 
     backend.in_namespace("acme").require("during", "delete_workspace").await;
-    holder.batch_execute("ROLLBACK").await.unwrap();
+    lock.release().await;
     until_followed(&database, "audit").await;
     backend.in_namespace("acme").require("after", "delete_workspace").await;
 
