@@ -51,12 +51,29 @@ const OF_ALL: &str = listed_uses!(
     ORDER BY u.namespace DESC, u.id DESC LIMIT $4"
 );
 
+/// `heads` has the newest use of each workspace, and keeps the newest `$4` of those. If there are
+/// that many, no use older than the last head can be in the result. So that head's id (`oldest`) is
+/// the lower bound for reading the workspaces.
 const OF_WORKSPACES: &str = listed_uses!(
     "/* newest_uses_of_workspaces() */",
-    "SELECT u.id, u.revision FROM unnest($6::text[]) AS w (workspace_id)
+    "WITH heads AS MATERIALIZED (
+        SELECT w.workspace_id, u.id FROM unnest($6::text[]) AS w (workspace_id)
+        CROSS JOIN LATERAL (
+            SELECT u.id FROM approval_authority.budget_uses AS u
+            WHERE u.namespace = $1 AND u.workspace_id = w.workspace_id AND u.id >= $2 AND u.id < $3
+            ORDER BY u.namespace DESC, u.workspace_id DESC, u.id DESC LIMIT 1
+        ) AS u
+        ORDER BY u.id DESC LIMIT $4
+    ), oldest AS MATERIALIZED (
+        SELECT coalesce(
+            (SELECT h.id FROM heads AS h ORDER BY h.id DESC OFFSET $4 - 1 LIMIT 1), $2
+        ) AS id
+    )
+    SELECT u.id, u.revision FROM heads AS h
+    CROSS JOIN oldest AS o
     CROSS JOIN LATERAL (
         SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
-        WHERE u.namespace = $1 AND u.workspace_id = w.workspace_id AND u.id >= $2 AND u.id < $3
+        WHERE u.namespace = $1 AND u.workspace_id = h.workspace_id AND u.id >= o.id AND u.id < $3
         ORDER BY u.namespace DESC, u.workspace_id DESC, u.id DESC LIMIT $4
     ) AS u
     ORDER BY u.id DESC LIMIT $4"

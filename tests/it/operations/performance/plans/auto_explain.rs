@@ -126,6 +126,20 @@ pub fn blocks(node: &Value) -> u64 {
     count("Shared Hit Blocks") + count("Shared Read Blocks")
 }
 
+/// The rows that a plan node and its children have read from a table, including those that a filter
+/// has removed.
+pub fn rows_read(node: &Value, table: &str) -> f64 {
+    let number = |key: &str| node[key].as_f64().unwrap_or(0.0);
+    let own_rows = if node["Relation Name"] == table {
+        (number("Actual Rows") + number("Rows Removed by Filter")) * number("Actual Loops")
+    } else {
+        0.0
+    };
+
+    let children = node["Plans"].as_array().into_iter().flatten();
+    own_rows + children.map(|child| rows_read(child, table)).sum::<f64>()
+}
+
 /// The plans in the log after a position, by label.
 fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
     let log = String::from_utf8_lossy(&std::fs::read(log).unwrap()[from..]).into_owned();

@@ -29,7 +29,7 @@ mod statement_cache;
 mod tenants;
 mod uses;
 
-use auto_explain::{UNPLANNED_STATEMENTS, blocks, explain};
+use auto_explain::{UNPLANNED_STATEMENTS, blocks, explain, rows_read};
 use uses::use_all;
 
 /// The number of approvals and of workspaces, both in the tested namespace and in the one that the
@@ -324,20 +324,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
 
     let plans = plan_log.plans(&service.database).await;
     let (_, counts) = plans.iter().find(|(label, _)| label == "request_counts").unwrap();
-    let mut read = Vec::new();
-    rows_of_approvals(counts, &mut read);
-    assert_eq!(read.iter().sum::<f64>(), f64::from(PENDING), "{read:?}");
-}
-
-/// The rows of approvals that a plan's nodes read.
-fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
-    if node["Relation Name"] == "approvals" {
-        let number = |key: &str| node[key].as_f64().unwrap_or(0.0);
-        read.push(number("Actual Rows") * number("Actual Loops"));
-    }
-    for below in node["Plans"].as_array().into_iter().flatten() {
-        rows_of_approvals(below, read);
-    }
+    assert_eq!(rows_read(counts, "approvals"), f64::from(PENDING), "{counts:#}");
 }
 
 /// Exercises the whole service on a database, and checks the plan of each statement.

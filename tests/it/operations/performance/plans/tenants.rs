@@ -9,14 +9,14 @@ use approval_store::{
     Store,
     approvals::{
         facts::FactsQuery,
-        listing::{Filter, Selection},
+        listing::{BudgetUses, Filter, Selection},
     },
 };
 use uuid::Uuid;
 
 use super::{
     INSERT_SMALL_NAMESPACES, NO_AUTOVACUUM,
-    auto_explain::{blocks, explain},
+    auto_explain::{blocks, explain, rows_read},
 };
 use crate::database::Database;
 
@@ -101,6 +101,69 @@ async fn history_of_a_team_with_many_tombstones_begins_on_the_first_page() {
     let ids: Vec<u128> = page.approvals.iter().map(|one| one.id().as_u128()).collect();
     assert_eq!(ids, vec![4, 3]);
     assert_eq!(page.rest, None);
+}
+
+/// `team` has 100 children. At first only one of them uses a budget, then each uses it three times
+/// in a row, and then each once. Every seventh use is outside the team. Use `n` has the id `n`.
+const INSERT_BUDGET_USES: &str = "
+    INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('default', gen_random_uuid());
+    INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
+    SELECT 'default', 'team', NULL, '' UNION ALL
+    SELECT 'default', 't' || n, 'team', '' FROM generate_series(0, 99) AS n;
+    INSERT INTO approval_authority.events
+        (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
+    SELECT 'default', n, 'BUDGET_USED',
+        CASE
+            WHEN n % 7 = 0 THEN 'outside'
+            WHEN n <= 500 THEN 't0'
+            WHEN n <= 3500 THEN 't' || n / 3 % 100
+            ELSE 't' || n % 100
+        END,
+        'tokens:backend',
+        jsonb_build_object(
+            'id', lpad(to_hex(n), 32, '0')::uuid, 'budget', 'refunds', 'amount', '1',
+            'action', 'refund', 'context', '{}', 'end_time', now(), 'request_hash', '00',
+            'policy_digest', '00'
+        ),
+        now(), gen_random_uuid()
+    FROM generate_series(1, 7000) AS n";
+
+/// Regression: each page read a full page of uses from every workspace.
+#[tokio::test]
+#[ignore = "slow"]
+async fn history_of_a_team_with_many_busy_workspaces_reads_few_budget_uses() {
+    /// The newest use of 100 workspaces, and then three uses of 51 of them, with room to spare.
+    const MAX_USES_READ: f64 = 300.0;
+
+    let database = Database::new().await;
+    database.execute(INSERT_BUDGET_USES).await;
+    let namespace = Namespace::default_namespace();
+    let filter = Filter {
+        workspaces: Selection::Below(roots("team")),
+        budget_uses: BudgetUses::Included,
+        ..Filter::default()
+    };
+
+    let log = explain(&database).await;
+    let store = database.store();
+    let mut listed = Vec::new();
+    let mut before = None;
+    loop {
+        let page = store.approvals(&namespace, &filter, before, 50).await.unwrap();
+        listed.extend(page.uses.iter().map(|event| event.used.id.as_u128()));
+        before = page.rest;
+        if before.is_none() {
+            break;
+        }
+    }
+
+    let uses_of_team: Vec<u128> = (1..=7000).rev().filter(|number| number % 7 != 0).collect();
+    assert_eq!(listed, uses_of_team);
+
+    let plans = log.plans(&database).await;
+    let searches = plans.iter().filter(|(label, _)| label == "newest_uses_of_workspaces");
+    let most_read = searches.map(|(_, plan)| rows_read(plan, "budget_uses")).reduce(f64::max);
+    assert!(most_read.is_some_and(|rows| rows <= MAX_USES_READ), "{most_read:?}");
 }
 
 #[tokio::test]
