@@ -1,10 +1,12 @@
 //! Many calls at a time may delay another tenant at most three times as much as two do.
 //!
-//! A wait is the server's processor time that passes during the other tenant's call, so it depends
-//! little on what else the machine does.
+//! A wait is the server's processor time that passes during the other tenant's call. The call also
+//! competes with the flood for the machine's cores, so a flood that keeps them busier makes the
+//! wait longer.
 
 use std::{
-    fmt,
+    iter::zip,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -32,6 +34,9 @@ const ROWS: [(&str, Flood, usize, Probe); 6] = [
     ("metrics", Flood::Metrics, 32, Probe::Require),
 ];
 
+/// How many times each build is measured. Two rounds of the same build often differ by a third.
+const ROUNDS: usize = 15;
+
 /// The time for a flood to fill the server's queues.
 const WARM_UP: Duration = Duration::from_secs(1);
 
@@ -55,13 +60,10 @@ struct Wait {
     flood: Arc<FloodCounts>,
 }
 
-impl fmt::Display for Wait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let prefix = if self.is_lower_bound { "over " } else { "" };
-        let served = self.flood.served.load(Ordering::Relaxed);
-        let failed = self.flood.failed.load(Ordering::Relaxed);
-        write!(f, "{prefix}{:.1?} ({served}, {failed})", self.mean)
-    }
+/// The waits on one server, beside two concurrent calls and beside many.
+struct Round {
+    two: Wait,
+    many: Wait,
 }
 
 pub async fn compare() {
@@ -71,28 +73,74 @@ pub async fn compare() {
         return;
     }
 
-    println!("Mean waits, with the flood's served and failed calls in brackets.\n");
+    println!("Medians of {ROUNDS} rounds. A ratio is followed by its range across the rounds.");
+    println!("A wait is followed by the flood's served and failed calls in all rounds.\n");
     println!("| flood | build | beside 2 | beside many | many / 2 | many / first build |");
     println!("|---|---|--:|--:|--:|--:|");
-    for (name, flood, callers, probe) in rows {
-        let mut first_build = None;
-        for (build, program) in builds() {
-            // A server can stay busy long after a flood, so each row has its own.
-            let site = Arc::new(Site::start(&program).await);
-            let mut ids = Vec::new();
-            for _ in 0..=2 * MAX_PROBES {
-                ids.push(site.quiet_request().await.unwrap());
-            }
-            site.flood(flood).await.expect("the flood's call is valid");
-            site.probe(probe, &ids.pop().unwrap()).await.expect("the probe is valid");
 
-            let two = measure(&site, flood, 2, probe, &ids[..MAX_PROBES]).await;
-            let many = measure(&site, flood, callers, probe, &ids[MAX_PROBES..]).await;
-            let growth = many.mean.div_duration_f64(two.mean);
-            let change = many.mean.div_duration_f64(*first_build.get_or_insert(many.mean));
-            println!("| {name} | {build} | {two} | {many} | {growth:.1} | {change:.3} |");
+    let builds = builds();
+    for (name, flood, callers, probe) in rows {
+        let mut rounds_by_build: Vec<Vec<Round>> = builds.iter().map(|_| Vec::new()).collect();
+        for _ in 0..ROUNDS {
+            for ((_, program), rounds) in zip(&builds, &mut rounds_by_build) {
+                rounds.push(measure_round(program, flood, callers, probe).await);
+            }
+        }
+
+        for ((build, _), rounds) in zip(&builds, &rounds_by_build) {
+            print_row(name, build, rounds, &rounds_by_build[0]);
         }
     }
+}
+
+fn print_row(name: &str, build: &str, rounds: &[Round], first_build: &[Round]) {
+    let two = wait_cell(rounds.iter().map(|round| &round.two).collect());
+    let many = wait_cell(rounds.iter().map(|round| &round.many).collect());
+
+    let growth = ratio_cell(rounds.iter().map(|round| (&round.many, &round.two)));
+    let change = ratio_cell(zip(rounds, first_build).map(|(own, first)| (&own.many, &first.many)));
+
+    println!("| {name} | {build} | {two} | {many} | {growth} | {change} |");
+}
+
+/// The median wait, the flood's calls, and in how many rounds a probe failed.
+fn wait_cell(mut waits: Vec<&Wait>) -> String {
+    waits.sort_by_key(|wait| wait.mean);
+    let median = waits[ROUNDS / 2].mean;
+
+    let served: usize = waits.iter().map(|wait| wait.flood.served.load(Ordering::Relaxed)).sum();
+    let failed: usize = waits.iter().map(|wait| wait.flood.failed.load(Ordering::Relaxed)).sum();
+
+    match waits.iter().filter(|wait| wait.is_lower_bound).count() {
+        0 => format!("{median:.1?} ({served}, {failed})"),
+        count => format!("over {median:.1?} ({served}, {failed}); probes failed in {count} rounds"),
+    }
+}
+
+/// The median and the range of the ratios between two waits of each round.
+fn ratio_cell<'a>(pairs: impl Iterator<Item = (&'a Wait, &'a Wait)>) -> String {
+    let mut ratios: Vec<f64> =
+        pairs.map(|(wait, reference)| wait.mean.div_duration_f64(reference.mean)).collect();
+    ratios.sort_by(f64::total_cmp);
+
+    let (lowest, median, highest) = (ratios[0], ratios[ROUNDS / 2], ratios[ROUNDS - 1]);
+    format!("{median:.3} ({lowest:.3} to {highest:.3})")
+}
+
+/// A server can stay busy long after a flood, so each round starts its own.
+async fn measure_round(program: &Path, flood: Flood, callers: usize, probe: Probe) -> Round {
+    let site = Arc::new(Site::start(program).await);
+    let mut ids = Vec::new();
+    for _ in 0..=2 * MAX_PROBES {
+        ids.push(site.quiet_request().await.unwrap());
+    }
+
+    site.flood(flood).await.expect("the flood's call is valid");
+    site.probe(probe, &ids.pop().unwrap()).await.expect("the probe is valid");
+
+    let two = measure(&site, flood, 2, probe, &ids[..MAX_PROBES]).await;
+    let many = measure(&site, flood, callers, probe, &ids[MAX_PROBES..]).await;
+    Round { two, many }
 }
 
 async fn measure(
