@@ -103,7 +103,7 @@ fn print_row(name: &str, build: &str, rounds: &[Round], first_build: &[Round]) {
     println!("| {name} | {build} | {two} | {many} | {growth} | {change} |");
 }
 
-/// The median wait, the flood's calls, and in how many rounds a probe failed.
+/// Formats the median wait, the flood's total calls, and the number of rounds with a failed probe.
 fn wait_cell(mut waits: Vec<&Wait>) -> String {
     waits.sort_by_key(|wait| wait.mean);
     let median = waits[ROUNDS / 2].mean;
@@ -117,13 +117,15 @@ fn wait_cell(mut waits: Vec<&Wait>) -> String {
     }
 }
 
-/// The median and the range of the ratios between two waits of each round.
+/// Divides each round's wait by its reference, and formats the median and the range of the ratios.
 fn ratio_cell<'a>(pairs: impl Iterator<Item = (&'a Wait, &'a Wait)>) -> String {
     let mut ratios: Vec<f64> =
         pairs.map(|(wait, reference)| wait.mean.div_duration_f64(reference.mean)).collect();
     ratios.sort_by(f64::total_cmp);
 
-    let (lowest, median, highest) = (ratios[0], ratios[ROUNDS / 2], ratios[ROUNDS - 1]);
+    let median = ratios[ROUNDS / 2];
+    let lowest = ratios[0];
+    let highest = ratios[ROUNDS - 1];
     format!("{median:.3} ({lowest:.3} to {highest:.3})")
 }
 
