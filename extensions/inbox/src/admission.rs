@@ -32,7 +32,12 @@ use tokio::sync::Semaphore;
 
 use crate::{
     Inbox,
-    auth::session::{AdmittedUser, database_response, identity, is_navigation, sign_in_first},
+    auth::{
+        current_user::AdmittedUser,
+        problems::{database_response, sign_in_first},
+        request_checks::is_navigation,
+        session::identity,
+    },
     view::layout::{Problem, redirect},
 };
 

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     pages::stop,
     pending::{MAX_PENDING, PendingRequests},
     view::{

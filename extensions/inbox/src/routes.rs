@@ -15,7 +15,7 @@ use crate::{
         admit, count_response,
     },
     assets,
-    auth::{login, request_checks},
+    auth::{login, one_time_link, request_checks, terminal},
     handler_pool::{HandlerPool, run_in_pool},
     pages::{self, passkeys, stop},
 };
@@ -48,9 +48,9 @@ fn anonymous_routes() -> Router<Arc<Inbox>> {
     Router::new()
         .route("/login", get(login::start_login).post(passkeys::sign_in))
         .route("/callback", get(login::callback))
-        .route("/open", get(login::open_link))
-        .route("/terminal", get(login::start_terminal_login))
-        .route("/token", post(login::issue_terminal_token))
+        .route("/open", get(one_time_link::open))
+        .route("/terminal", get(terminal::start_login))
+        .route("/token", post(terminal::issue_token))
         .route("/logout", post(login::logout))
         .route("/invite/{id}", get(passkeys::invitation))
         .route("/register", post(passkeys::register))

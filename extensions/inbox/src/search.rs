@@ -16,7 +16,7 @@ use approval_routes::without_hidden_values;
 use approval_service::{extension::Page, proto::policy::presentation, rpc::read::ApprovalQuery};
 use uuid::Uuid;
 
-use super::{Inbox, auth::session::CurrentUser};
+use super::{Inbox, auth::current_user::CurrentUser};
 
 /// How many rows a search reads at once. The database has no index for words.
 const BATCH_SIZE: usize = 500;

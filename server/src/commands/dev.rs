@@ -15,7 +15,7 @@ use approval_api::names::Principal;
 use approval_command::{Program, files::write_private, shell};
 use approval_engine::auth::PASSKEYS;
 use approval_inbox as inbox;
-use approval_inbox::auth::login::{LoginMethod, OneTimeLink};
+use approval_inbox::auth::{login::LoginMethod, one_time_link::OneTimeLink};
 use approval_policy::parse::document::{self, FileError};
 use approval_runtime::process::stop_signal;
 use approval_service::urls::PublicUrl;

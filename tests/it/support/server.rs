@@ -15,7 +15,7 @@ use approval_engine::auth::{
     tokens::{self, Tokens},
 };
 use approval_inbox as inbox;
-use approval_inbox::auth::login::{LoginMethod, OneTimeLink};
+use approval_inbox::auth::{login::LoginMethod, one_time_link::OneTimeLink};
 use approval_notify::{Delays, EndpointGroup, config::NotifyConfig};
 use approval_policy::file;
 use approval_runtime::admin::Readiness;

@@ -1,8 +1,14 @@
 //! Signing in, sessions, and the checks that every request passes.
 
+mod cookies;
+pub(super) mod current_user;
 pub mod login;
 pub mod oidc;
+pub mod one_time_link;
 pub mod passkeys;
+mod pending_login;
+pub(super) mod problems;
 pub(super) mod request_checks;
 pub(super) mod session;
+pub(super) mod terminal;
 pub(super) mod token_response;

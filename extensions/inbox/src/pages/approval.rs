@@ -17,7 +17,11 @@ use uuid::Uuid;
 use super::RefusedForm;
 use crate::{
     Inbox,
-    auth::session::{CurrentUser, SignedIn, login_again_path, no_role},
+    auth::{
+        current_user::{CurrentUser, SignedIn},
+        login::login_again_path,
+        problems::no_role,
+    },
     view::{
         approval::card::Card,
         controls::{buttons::Buttons, decision::DecisionControls},

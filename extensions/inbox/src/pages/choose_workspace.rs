@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::{RawFields, Trimmed},
     view::layout::{Layout, render},
 };

@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::{NamespaceField, Posted, Trimmed},
     view::{
         approval::card::{MAX_REVIEW_REQUESTS, as_of},

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::passkeys::PasskeyFields;
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::{NamespaceField, Trimmed},
     view::list::queue::MAX_GROUP_LINES,
 };

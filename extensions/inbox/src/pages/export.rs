@@ -22,7 +22,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::list_query::ListQuery;
-use crate::{Inbox, auth::session::CurrentUser, form::Query, view::layout::Problem};
+use crate::{Inbox, auth::current_user::CurrentUser, form::Query, view::layout::Problem};
 
 /// Rows that are read at once.
 const PAGE_SIZE: usize = 500;

@@ -18,7 +18,7 @@ use axum::{http::StatusCode, response::Response};
 use super::list_query::ListQuery;
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     view::{
         approval::{notices::Earlier, rejected::RejectedTitles},
         controls::{buttons::Buttons, decision::DecisionControls},

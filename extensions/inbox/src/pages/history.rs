@@ -26,7 +26,7 @@ use uuid::Uuid;
 use super::{choose_workspace, list_query::ListQuery};
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::Query,
     view::{
         layout::{Layout, Problem, render},

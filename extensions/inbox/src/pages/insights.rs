@@ -25,7 +25,7 @@ use serde::Deserialize;
 use super::choose_workspace::{self, WorkspaceFields};
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::{Query, Trimmed},
     view::{
         chart::{Chart, OUTCOMES, Shape, outcomes},

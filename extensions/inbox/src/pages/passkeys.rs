@@ -29,9 +29,10 @@ use uuid::Uuid;
 use crate::{
     Inbox,
     auth::{
-        login::local_path,
+        current_user::CurrentUser,
+        login::{local_path, login_again_path},
         passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation},
-        session::{CurrentUser, database_problem, login_again_path},
+        problems::database_problem,
     },
     form::{Posted, RawFields, Trimmed},
     view::layout::{Layout, Problem, render},

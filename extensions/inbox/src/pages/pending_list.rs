@@ -15,7 +15,7 @@ use axum::{
 use super::{choose_workspace, group, history::Filters, list_query::ListQuery};
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::Query,
     lookup::MAX_OTHER_NAMESPACES,
     view::{

@@ -10,7 +10,7 @@ use axum::{
 };
 use uuid::Uuid;
 
-use crate::{Inbox, auth::session::CurrentUser, view::layout::Problem};
+use crate::{Inbox, auth::current_user::CurrentUser, view::layout::Problem};
 
 pub(crate) async fn download(
     State(inbox): State<Arc<Inbox>>,

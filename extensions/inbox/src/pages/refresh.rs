@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Inbox,
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     form::{Query, Trimmed},
 };
 

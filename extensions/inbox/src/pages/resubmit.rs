@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::decision_form::{Button, DecisionForm};
 use crate::{
-    auth::session::login_path,
+    auth::login::login_path,
     form::RawFields,
     view::{
         approval::card::MAX_REVIEW_REQUESTS,

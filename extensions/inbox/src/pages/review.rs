@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::RefusedForm;
 use crate::{
     Inbox,
-    auth::session::{CurrentUser, login_again_path},
+    auth::{current_user::CurrentUser, login::login_again_path},
     form::Query,
     view::{
         approval::card::{Card, MAX_REVIEW_REQUESTS},

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     Inbox,
-    auth::session::{CurrentUser, login_again_path},
+    auth::{current_user::CurrentUser, login::login_again_path},
     form::{NamespaceField, Posted, Query, Trimmed},
     view::{
         layout::{Layout, Problem, redirect, render},

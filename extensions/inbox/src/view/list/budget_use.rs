@@ -9,7 +9,7 @@ use approval_service::{
 };
 
 use crate::{
-    auth::session::CurrentUser,
+    auth::current_user::CurrentUser,
     view::text::{self, Html},
 };
 

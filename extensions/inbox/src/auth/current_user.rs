@@ -1,0 +1,338 @@
+//! The signed-in user, as the handlers of pages and forms get them.
+
+use std::sync::Arc;
+
+use approval_api::{
+    names::{Alias, Namespace},
+    proto,
+};
+use approval_core::error::Error;
+use approval_service::{
+    extension::{
+        TurnQueue,
+        auth::{Caller, Rpc, SignIn},
+        logins::{KeyHash, Session},
+    },
+    proto::{
+        grpc_status,
+        links::{link, page_of},
+    },
+};
+use axum::{
+    extract::FromRequestParts,
+    http::{StatusCode, request::Parts},
+    response::{IntoResponse, Response},
+};
+use jiff::Timestamp;
+use serde::Deserialize;
+use tokio::sync::OnceCell;
+use uuid::Uuid;
+
+use super::{
+    problems::{database_response, no_role},
+    request_checks::is_navigation,
+};
+use crate::{
+    Inbox,
+    form::{NamespaceField, Query},
+    view::{
+        approval::card::MAX_REVIEW_REQUESTS,
+        layout::{ActiveStop, Layout, Problem},
+        text,
+    },
+};
+
+/// A session's user. Admission puts this into the extensions of a request.
+#[derive(Clone)]
+pub(crate) struct AdmittedUser {
+    pub(crate) caller: Caller,
+    pub(crate) key: KeyHash,
+    pub(crate) session: Session,
+    pub(crate) now: Timestamp,
+    pub(crate) turns: TurnQueue,
+    /// Whether every response of the route is a page.
+    pub(crate) is_page: bool,
+}
+
+/// A signed-in user, and the namespace that the page shows.
+pub(crate) struct CurrentUser {
+    /// The person, with their current permissions.
+    pub(crate) caller: Caller,
+    pub(crate) namespace: Namespace,
+    /// The database's time, by which requests expire. The clock of this server may differ.
+    pub(crate) now: Timestamp,
+    /// The hash of the session's key.
+    pub(crate) session_hash: KeyHash,
+    /// Whether a script fetches the page to update it.
+    pub(crate) is_refresh: bool,
+    /// The turns in which this request's page is built.
+    pub(crate) turns: TurnQueue,
+    session: Session,
+    sign_in: SignIn,
+    /// The namespace's stops that the person may see, each with its workspace for a sentence.
+    /// [`Self::begin_page`] reads them, so that no form waits for them before it commits.
+    stops: OnceCell<Vec<(proto::Stop, String)>>,
+}
+
+impl CurrentUser {
+    /// Waits for a turn, and reads the banner's stops, unless the request has already done so. A
+    /// form calls this only if it responds with a page, and must commit nothing afterwards.
+    pub(crate) async fn begin_page(&self, inbox: &Inbox) {
+        let call = self.caller.call();
+        if !call.has_turn() {
+            call.keep_turn(self.turns.turn().await);
+        }
+        // Boxed, because many handlers' futures would contain this one.
+        Box::pin(self.stops.get_or_init(|| visible_stops(inbox, &self.caller, &self.namespace)))
+            .await;
+    }
+
+    /// The same person, in the namespace of a form.
+    pub(crate) async fn in_namespace_of(
+        self,
+        inbox: &Inbox,
+        field: &NamespaceField,
+    ) -> Result<Self, Problem> {
+        match field.parse() {
+            Ok(namespace) if namespace == self.namespace => Ok(self),
+            Ok(namespace) => {
+                let is_page = self.stops.initialized();
+                let user = Self { namespace, stops: OnceCell::new(), ..self };
+                if is_page {
+                    user.begin_page(inbox).await;
+                }
+                Ok(user)
+            }
+            Err(why) => Err(self.problem(&Error::invalid("namespace", why))),
+        }
+    }
+
+    /// The header of a page for this person.
+    pub(crate) fn layout(&self, title: impl Into<String>, current_path: &'static str) -> Layout {
+        let can_stop = self.caller.scope_for(Rpc::Stop, &self.namespace).is_some();
+        let stop = if can_stop { link("/stop", &self.namespace, &[]) } else { String::new() };
+        let has_several = self.caller.has_role_outside(&self.namespace);
+        let layout =
+            Layout::new(title.into(), current_path, self.name(), &self.namespace, has_several);
+
+        let mut stops = Vec::new();
+        for (stop, workspace) in self.stops.get().into_iter().flatten() {
+            stops.push(ActiveStop::new(stop, layout.stop_target(workspace, &stop.requester)));
+        }
+
+        let observed_backends = match self.caller.scope_for(Rpc::ListApprovals, &self.namespace) {
+            Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
+            None => Vec::new(),
+        };
+        Layout { stop, stops, observed_backends, has_passkeys: self.has_passkey(), ..layout }
+    }
+
+    /// The error page for a failed call.
+    pub(crate) fn problem(&self, error: &Error) -> Problem {
+        let (status, title) = match error {
+            Error::ApprovalNotFound => (StatusCode::NOT_FOUND, "Request not found"),
+            Error::RoleMissing | Error::NotAnApprover => {
+                (StatusCode::FORBIDDEN, "You don't have access")
+            }
+            Error::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid request"),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "Something went wrong"),
+        };
+
+        let text = match error {
+            Error::ApprovalNotFound => {
+                "It may be in another namespace, it may have been deleted, or you may not have access to it.".to_owned()
+            }
+            Error::RoleMissing | Error::NotAnApprover => {
+                let principal = self.caller.principal();
+                let mut text = format!(
+                    "The policy gives {principal} no role that can view requests in this namespace."
+                );
+                if let Some(groups) = grpc_status::groups_without_role(&self.caller) {
+                    text += &format!(" Your groups are {groups}.");
+                }
+                text
+            }
+            error => grpc_status::message(error),
+        };
+
+        let next = ("Back to inbox", link("/", &self.namespace, &[]));
+        Problem { layout: Box::new(self.layout(title, "")), status, text, next }
+    }
+
+    /// The name to display for the person.
+    pub(crate) fn name(&self) -> &str {
+        let alias = self.caller.alias().map(Alias::as_str);
+        alias.unwrap_or_else(|| self.caller.principal().subject())
+    }
+
+    /// Whether the person confirms decisions with a passkey, instead of signing in again.
+    pub(crate) fn has_passkey(&self) -> bool {
+        self.session.passkey.is_some()
+    }
+
+    /// The caller for a decision on these approvals. A fresh login counts only for the page from
+    /// which it was started.
+    pub(crate) fn deciding_on(&self, ids: &[Uuid]) -> Caller {
+        self.logged_in_for(|page| is_page_of(page, &self.namespace, ids))
+    }
+
+    /// The caller for resuming stops. Its fresh login counts only if it was made for the stop page.
+    pub(crate) fn resuming_stops(&self) -> Caller {
+        self.logged_in_for(|page| page == link("/stop", &self.namespace, &[]))
+    }
+
+    fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
+        let is_for_it = self.session.login_for.as_deref().is_some_and(is_this);
+        let login_time = if is_for_it { self.caller.login_time() } else { None };
+        self.sign_in.logged_in_at(self.caller.clone(), login_time)
+    }
+}
+
+/// The part of the query that all pages share.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamespaceQuery {
+    namespace: NamespaceField,
+}
+
+/// A signed-in user, who may have no role.
+pub(crate) struct SignedIn(pub(crate) CurrentUser);
+
+impl FromRequestParts<Arc<Inbox>> for SignedIn {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, inbox: &Arc<Inbox>) -> Result<Self, Response> {
+        CurrentUser::read(parts, inbox, false).await.map(Self)
+    }
+}
+
+impl FromRequestParts<Arc<Inbox>> for CurrentUser {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, inbox: &Arc<Inbox>) -> Result<Self, Response> {
+        Self::read(parts, inbox, true).await
+    }
+}
+
+impl CurrentUser {
+    async fn read(
+        parts: &mut Parts,
+        inbox: &Arc<Inbox>,
+        needs_role: bool,
+    ) -> Result<Self, Response> {
+        // Only a route that is listed as anonymous lacks this.
+        let Some(admitted) = parts.extensions.remove::<AdmittedUser>() else {
+            return Err(StatusCode::INTERNAL_SERVER_ERROR.into_response());
+        };
+        let AdmittedUser { caller, key, session, now, turns, is_page } = admitted;
+
+        if needs_role && !caller.has_any_role() {
+            // The session stays deleted even if the permissions are restored.
+            inbox.logins.end_session(&key).await.map_err(database_response)?;
+            return Err(no_role(&session.principal, None).into_response());
+        }
+
+        let Query { query, .. } = Query::<NamespaceQuery>::from_request_parts(parts, &()).await?;
+        let namespace = query.namespace.parse().map_err(|why| {
+            let text = format!("The namespace {why}.");
+            Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
+        })?;
+
+        let user = Self {
+            caller,
+            namespace,
+            now,
+            session_hash: key,
+            is_refresh: !is_navigation(parts),
+            turns,
+            session,
+            sign_in: inbox.sign_in.clone(),
+            stops: OnceCell::new(),
+        };
+        if is_page {
+            user.begin_page(inbox).await;
+        }
+        Ok(user)
+    }
+}
+
+/// The active stops that the person may see. Empty if the database is down, because the page itself
+/// reports that error.
+async fn visible_stops(
+    inbox: &Inbox,
+    caller: &Caller,
+    namespace: &Namespace,
+) -> Vec<(proto::Stop, String)> {
+    let stops = inbox.service.cached_stops(caller, namespace).await.unwrap_or_default();
+    let ids: Vec<&str> = stops.iter().map(|stop| stop.workspace_id.as_str()).collect();
+    let names = inbox.service.workspace_names(caller, namespace, &ids).await;
+    let scope = caller.scope_for(Rpc::ListWorkspaces, namespace);
+    let roots = scope.as_ref().and_then(|scope| scope.roots());
+
+    let mut visible = Vec::new();
+    for stop in stops {
+        let id = &stop.workspace_id;
+        let may_be_ancestor = !id.is_empty()
+            && roots.is_some_and(|roots| roots.iter().all(|root| root.as_str() != id.as_str()));
+        let workspace = match &names {
+            _ if stop.workspace_unregistered() => {
+                format!("{} {}", text::name(id), approval_display::UNREGISTERED_NOTE)
+            }
+            Ok(names) if names.contains(id) => text::workspace(id, names.get(id)),
+            // The person may not know the name of an ancestor.
+            Ok(_) if may_be_ancestor => {
+                format!("{} (above your workspaces)", text::short_workspace_id(id))
+            }
+            // An unknown id stays whole, because it may have a typo.
+            Ok(_) | Err(_) => text::name(id),
+        };
+        visible.push((stop, workspace));
+    }
+    visible
+}
+
+/// Whether `page` is the page of an approval, or a summary page that includes these approvals. The
+/// whole URL is compared, because ids can also appear in places where they have no effect.
+fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
+    let (_, query) = page.split_once('?').unwrap_or_default();
+    let selected = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "approval");
+    let selected = selected.filter_map(|(_, id)| Uuid::try_parse(&id).ok());
+    let selected: Vec<Uuid> = selected.take(MAX_REVIEW_REQUESTS).collect();
+    page == page_of(namespace, ids)
+        || page == page_of(namespace, &selected) && ids.iter().all(|id| selected.contains(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fresh_login_covers_one_approval_or_one_review_page() {
+        let [one, two, three] = [1, 2, 3].map(Uuid::from_u128);
+        let [usual, acme] = ["default", "acme"].map(|name| Namespace::parse(name).unwrap());
+        let review = |ids: &[Uuid]| page_of(&usual, ids);
+
+        for (page, ids, is_for_them) in [
+            (format!("/approvals/{one}"), &[one][..], true),
+            (format!("/approvals/{one}"), &[two], false),
+            (format!("/approvals/{one}"), &[one, two], false),
+            (format!("/approvals/{one}?and={two}"), &[two], false),
+            (format!("/approvals/{one}?and={two}"), &[one], false),
+            (format!("/approvals/{one}?approval={two}"), &[two], false),
+            (format!("/approvals/{one}?namespace=acme"), &[one], false),
+            (review(&[one, two]), &[one, two], true),
+            // Some were decided meanwhile.
+            (review(&[one, two]), &[two], true),
+            (review(&[one, two]), &[one, three], false),
+            (review(&[one, two]) + &format!("&also={three}"), &[three], false),
+            (String::new(), &[one], false),
+            ("/".to_owned(), &[one], false),
+        ] {
+            assert_eq!(is_page_of(&page, &usual, ids), is_for_them, "{page} {ids:?}");
+        }
+        assert!(is_page_of(&page_of(&acme, &[one]), &acme, &[one]));
+
+        let many: Vec<Uuid> = (1..=MAX_REVIEW_REQUESTS as u128 + 1).map(Uuid::from_u128).collect();
+        assert!(!is_page_of(&page_of(&usual, &many), &usual, &[one]), "more than the page shows");
+    }
+}
