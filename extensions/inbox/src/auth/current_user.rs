@@ -124,7 +124,9 @@ impl CurrentUser {
             Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
             None => Vec::new(),
         };
-        Layout { stop, stops, observed_backends, has_passkeys: self.has_passkey(), ..layout }
+        let principal = self.caller.principal().to_string();
+        let has_passkeys = self.has_passkey();
+        Layout { principal, stop, stops, observed_backends, has_passkeys, ..layout }
     }
 
     /// The error page for a failed call.

@@ -22,6 +22,8 @@ pub(crate) struct Layout {
     pub(crate) title: String,
     /// The person. Empty if nobody is signed in.
     pub(crate) who: String,
+    /// The person's principal, which their forms send back.
+    pub(crate) principal: String,
     /// The navigation links, and which of them is the current page.
     pub(crate) waiting: String,
     pub(crate) history: String,
@@ -73,6 +75,7 @@ impl Layout {
         Self {
             title,
             who: who.to_owned(),
+            principal: String::new(),
             waiting: link("/", namespace, &[]),
             history: link("/history", namespace, &[]),
             insights: link("/insights", namespace, &[]),
