@@ -151,7 +151,8 @@ fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {
             .push(format!("you have no role in the namespace {namespace}; use one of: {others}"));
     }
     if caller.policy().people().distrusted.contains(caller.principal()) {
-        let warning = "the policy distrusts you, so you cannot decide; ask the policy's maintainer";
+        let warning =
+            "the policy distrusts you, so you cannot decide or stop; ask the policy's maintainer";
         warnings.push(warning.to_owned());
     }
     if !caller.may_approve() && caller.bindings().any(|binding| binding.role == Role::Approver) {

@@ -243,12 +243,13 @@ impl Authority {
     /// Says what the caller can stop instead. `None` if their roles cannot be read.
     async fn refused_stop(&self, workspace: &str) -> Option<CommandFailure> {
         let mut roles = self.status().await.ok()?.roles;
-        roles.retain(|binding| binding.role == "approver" && binding.actions == ["*"]);
+        roles.retain(|binding| binding.role == "stopper" || binding.actions == ["*"]);
         let ids = roles.iter().flat_map(|binding| &binding.workspace_ids);
         let names = WorkspaceNames::read(self, ids.clone()).await;
         let workspaces: Vec<String> = ids.map(|id| names.label(id)).collect();
         let why = if workspaces.is_empty() {
-            "that needs the approver role for all actions; check --namespace".to_owned()
+            "that needs the stopper role, or the approver role for all actions; check --namespace"
+                .to_owned()
         } else if let Some(advice) = names.suggest_ids(workspace) {
             advice
         } else {

@@ -6,10 +6,7 @@ use std::{
     slice,
 };
 
-use approval_api::{
-    names::{Action, Namespace, Principal, WorkspaceId},
-    selector::Selector,
-};
+use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
 use approval_core::approval::{
     Approval,
     people::{Actor, People},
@@ -34,12 +31,12 @@ pub(super) fn named<'a>(
 }
 
 impl Policy {
-    /// The roles of each principal that a binding names. A distrusted one is no approver.
+    /// The roles of each principal that a binding names. A distrusted one is no approver or stopper.
     pub fn named_roles(&self) -> BTreeMap<&Principal, BTreeSet<Role>> {
         let mut roles: BTreeMap<&Principal, BTreeSet<Role>> = BTreeMap::new();
         for binding in self.bindings() {
             for principal in &binding.principals {
-                if binding.role != Role::Approver || !self.people().distrusted.contains(principal) {
+                if !binding.role.needs_trust() || !self.people().distrusted.contains(principal) {
                     roles.entry(principal).or_default().insert(binding.role);
                 }
             }
@@ -152,18 +149,6 @@ impl Policy {
         needs_all.map(|(action, rule)| (action, rule.approvals_required)).collect()
     }
 
-    /// Whether the policy has approvers, but lets none of them stop a whole namespace.
-    pub fn lacks_namespace_stop(&self) -> bool {
-        let approvers: Vec<&Binding> =
-            self.bindings().iter().filter(|binding| binding.role == Role::Approver).collect();
-        let can_stop = approvers.iter().any(|binding| {
-            binding.actions == Selector::All
-                && binding.workspaces == Selector::All
-                && !binding.captures_workspace()
-        });
-        !approvers.is_empty() && !can_stop
-    }
-
     /// Warnings about gated routes and tools that nobody may request, or nobody may approve. Only
     /// the first route or tool is reported for each backend, workspace and role. A policy without
     /// bindings gets no warnings.
@@ -234,7 +219,7 @@ impl Policy {
     fn can_use_role(&self, principal: &Principal, role: Role, backend: &Backend) -> bool {
         match role {
             Role::Requester => backend.principals.selects(principal),
-            Role::Approver | Role::Viewer | Role::Admin => {
+            Role::Approver | Role::Viewer | Role::Admin | Role::Stopper => {
                 !self.people().distrusted.contains(principal)
             }
         }

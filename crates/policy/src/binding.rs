@@ -19,6 +19,8 @@ pub enum Role {
     Viewer,
     /// Changes the workspace tree, and reads.
     Admin,
+    /// Stops operations in an emergency, and reads. Cannot resume.
+    Stopper,
 }
 
 impl Role {
@@ -29,6 +31,15 @@ impl Role {
             Self::Approver => "approver",
             Self::Viewer => "viewer",
             Self::Admin => "admin",
+            Self::Stopper => "stopper",
+        }
+    }
+
+    /// Whether a distrusted principal loses this role.
+    pub(crate) fn needs_trust(self) -> bool {
+        match self {
+            Self::Approver | Self::Stopper => true,
+            Self::Requester | Self::Viewer | Self::Admin => false,
         }
     }
 }
@@ -116,7 +127,7 @@ impl Binding {
         let is_global = self.namespaces == Selector::All && self.workspaces == Selector::All;
         match self.role {
             Role::Viewer | Role::Admin => is_global,
-            Role::Requester | Role::Approver => false,
+            Role::Requester | Role::Approver | Role::Stopper => false,
         }
     }
 

@@ -97,7 +97,7 @@ fn keys<T: Clone>(selector: &Selector<T>) -> Vec<Option<T>> {
 
 impl Policy {
     /// The bindings of a principal and its groups, as ascending indices of [`Policy::bindings`]. A
-    /// distrusted principal has no approver bindings.
+    /// distrusted principal has no approver or stopper bindings.
     pub fn bindings_of(&self, principal: &Principal, groups: &[Principal]) -> Vec<usize> {
         let BindingIndex { by_principal, by_group, .. } = &self.binding_index;
         let of_groups = groups.iter().filter_map(|group| by_group.get(group));
@@ -106,7 +106,7 @@ impl Policy {
         found.sort_unstable();
         found.dedup();
         if self.people.distrusted.contains(principal) {
-            found.retain(|at| self.bindings[*at].role != Role::Approver);
+            found.retain(|at| !self.bindings[*at].role.needs_trust());
         }
         found
     }
@@ -122,7 +122,7 @@ impl Policy {
     pub fn captured_bindings(&self, principal: &Principal, groups: &[Principal]) -> Vec<Binding> {
         let bindings = self.binding_index.with_patterns.iter().map(|at| &self.bindings[*at]);
         bindings
-            .filter(|one| one.role != Role::Approver || !self.people.distrusted.contains(principal))
+            .filter(|one| !one.role.needs_trust() || !self.people.distrusted.contains(principal))
             .flat_map(|binding| groups.iter().filter_map(|group| binding.captured_by(group)))
             .collect()
     }
@@ -154,7 +154,7 @@ mod fuzz_tests {
     }
 
     fn binding() -> impl Strategy<Value = Binding> {
-        let role = select(&[Role::Approver, Role::Requester][..]);
+        let role = select(&[Role::Approver, Role::Stopper, Role::Requester][..]);
         let groups = prop_oneof![3 => Just(Vec::new()), 1 => vec(principal(), 1..3)];
         (role, vec(principal(), 0..3), groups, selector(), selector(), selector()).prop_map(
             |(role, principals, groups, namespaces, workspaces, actions)| Binding {
@@ -187,7 +187,7 @@ mod fuzz_tests {
             let scanned = policy.bindings.iter().enumerate().filter(|(_, binding)| {
                 let is_bound = binding.principals.contains(&principal)
                     || binding.groups.iter().any(|group| groups.contains(group));
-                is_bound && !(is_distrusted && binding.role == Role::Approver)
+                is_bound && !(is_distrusted && binding.role != Role::Requester)
             });
             let scanned: Vec<usize> = scanned.map(|(at, _)| at).collect();
             prop_assert_eq!(policy.bindings_of(&principal, &groups), scanned);

@@ -44,6 +44,7 @@ mod required;
 mod route_tests;
 mod series;
 pub mod severity;
+mod stoppers;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_util;
 pub mod title;

@@ -49,8 +49,8 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
 fn notes(policy: &Policy) -> String {
     let mut printed = String::new();
     if policy.lacks_namespace_stop() {
-        printed += "\nnote: nobody can stop a whole namespace in an emergency. That needs an approver \
-             binding with workspaces = [\"*\"] and actions = [\"*\"]\n";
+        printed += "\nnote: nobody can stop a whole namespace in an emergency. Add a binding with \
+             role = \"stopper\" and workspaces = [\"*\"]\n";
     }
     for (action, rule) in policy.actions() {
         if rule.diff.is_some() && rule.series_key.is_none() {
@@ -357,7 +357,7 @@ fn binding_row(binding: &Binding) -> [String; 6] {
         },
         match binding.role {
             Role::Approver => selector(&binding.actions),
-            Role::Requester | Role::Viewer | Role::Admin => EMPTY_CELL.to_owned(),
+            Role::Requester | Role::Viewer | Role::Admin | Role::Stopper => EMPTY_CELL.to_owned(),
         },
     ]
 }

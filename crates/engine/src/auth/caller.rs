@@ -417,7 +417,7 @@ impl Caller {
     }
 
     /// The caller's bindings. If the principal is distrusted, the policy has already left out the
-    /// approver bindings.
+    /// approver and stopper bindings.
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
         let listed = self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index));
         listed.chain(&self.captured_bindings)

@@ -2,7 +2,7 @@
 //! denied to everyone. The table also gives each method its [`CallKind`].
 
 use approval_core::error::Error;
-use approval_policy::Role::{self, Admin, Approver, Requester, Viewer};
+use approval_policy::Role::{self, Admin, Approver, Requester, Stopper, Viewer};
 
 use self::GrantedFor::{Actions, AllActions, Own, RoleOnly, Workspaces};
 
@@ -88,7 +88,7 @@ rpcs! {
         RevokeApproval: Urgent, &[(Approver, Actions)],
         LiftDenial: Write, &[(Approver, Actions)],
         ReportResult: Write, &[(Requester, Own), (Approver, Actions)],
-        Stop: Urgent, &[(Approver, AllActions)],
+        Stop: Urgent, &[(Approver, AllActions), (Stopper, Workspaces)],
         Resume: Write, &[(Approver, AllActions), (Admin, Workspaces)],
         ListStops: Read, READERS,
         GetPolicy: Read, ANYBODY,
@@ -116,15 +116,26 @@ rpcs! {
 }
 
 /// Roles that may list approvals.
-const READERS: &[Grant] = &[(Viewer, Workspaces), (Approver, Workspaces), (Admin, Workspaces)];
+const READERS: &[Grant] =
+    &[(Viewer, Workspaces), (Stopper, Workspaces), (Approver, Workspaces), (Admin, Workspaces)];
 
 /// Roles that may see an approval. To all other callers it appears not to exist.
-pub const READERS_AND_REQUESTER: &[Grant] =
-    &[(Requester, Own), (Viewer, Workspaces), (Approver, Workspaces), (Admin, Workspaces)];
+pub const READERS_AND_REQUESTER: &[Grant] = &[
+    (Requester, Own),
+    (Viewer, Workspaces),
+    (Stopper, Workspaces),
+    (Approver, Workspaces),
+    (Admin, Workspaces),
+];
 
 /// Any role.
-pub const ANYBODY: &[Grant] =
-    &[(Requester, RoleOnly), (Viewer, RoleOnly), (Approver, RoleOnly), (Admin, RoleOnly)];
+pub const ANYBODY: &[Grant] = &[
+    (Requester, RoleOnly),
+    (Viewer, RoleOnly),
+    (Stopper, RoleOnly),
+    (Approver, RoleOnly),
+    (Admin, RoleOnly),
+];
 
 /// The roles that may call a path from the network. Empty for an unknown path.
 pub fn grants_for(path: &str) -> &'static [Grant] {
@@ -132,10 +143,12 @@ pub fn grants_for(path: &str) -> &'static [Grant] {
 }
 
 /// The error for a caller without a suitable role. The API has a separate error reason for
-/// approvers.
+/// the calls of approvers, which include `Stop`.
 pub fn refusal(grants: &[Grant]) -> Error {
     match grants {
-        [(Approver, Actions | AllActions)] => Error::NotAnApprover,
+        [(Approver, Actions)] | [(Approver, AllActions), (Stopper, Workspaces)] => {
+            Error::NotAnApprover
+        }
         _ => Error::RoleMissing,
     }
 }

@@ -51,7 +51,7 @@ fn binding(table: BindingTable, refuse: &mut dyn FnMut(&str)) -> Binding {
     }
     match (role, &actions) {
         (Role::Approver, None) => refuse("an approver binding needs actions; use [\"*\"] for all"),
-        (Role::Requester | Role::Viewer | Role::Admin, Some(_)) => {
+        (Role::Requester | Role::Viewer | Role::Admin | Role::Stopper, Some(_)) => {
             refuse("only an approver binding can have actions");
         }
         _ => {}

@@ -42,6 +42,17 @@ pub fn warnings(text: &str, policy: &Policy) -> Vec<FileError> {
         }
     }
 
+    for (table, binding) in file.bindings.iter().zip(policy.bindings()) {
+        if binding.role == Role::Stopper && !policy.may_resume_stops_of(binding) {
+            let login = if policy.has_confirmations() { " to somebody who can log in" } else { "" };
+            let message = format!(
+                "nobody could resume this stopper's stops; in the same namespaces and workspaces, \
+                 give the role admin, or approver with actions = [\"*\"]{login}"
+            );
+            warnings.add(&table.span(), message);
+        }
+    }
+
     policy.unusable_routes().into_iter().for_each(|warning| warnings.add(&WHOLE_FILE, warning));
     let mut warnings = warnings.finish().err().unwrap_or_default();
     warnings.extend(unbound_groups(text, policy));

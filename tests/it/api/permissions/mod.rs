@@ -55,9 +55,10 @@ fn permission_table_has_every_rpc_once() {
 
 /// The table as the docs show it.
 fn rendered() -> String {
-    const ROLES: [Role; 4] = [Role::Requester, Role::Viewer, Role::Approver, Role::Admin];
+    const ROLES: [Role; 5] =
+        [Role::Requester, Role::Viewer, Role::Stopper, Role::Approver, Role::Admin];
     let heads = ROLES.map(|role| format!(" {} |", role.as_str())).concat();
-    let mut lines = vec![format!("| call |{heads}"), "|---|---|---|---|---|".to_owned()];
+    let mut lines = vec![format!("| call |{heads}"), "|---|---|---|---|---|---|".to_owned()];
     for rpc in Rpc::ALL {
         let path = rpc.path();
         let grants = rpc.grants();
@@ -169,7 +170,7 @@ async fn missing_role_names_the_caller_and_the_roles_but_not_the_cause() {
         let refused = caller.ask(request("w1", "secret_write")).await.unwrap_err();
         assert_eq!(refused.message(), format!("{start}, and it needs the role requester"));
         let refused = caller.list(ListApprovalsRequest::default()).await.unwrap_err();
-        let roles = "viewer, approver or admin";
+        let roles = "viewer, stopper, approver or admin";
         assert_eq!(refused.message(), format!("{start}, and it needs the role {roles}{place}"));
     }
 }

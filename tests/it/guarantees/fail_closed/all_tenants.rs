@@ -16,7 +16,7 @@ use crate::{
     documents::section,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, assert_error, assert_stopped, id},
+    harness::{Caller, assert_error, assert_stopped, binding, id},
     poll::eventually,
     program,
     requests::{delete_workspace, in_namespace, ungated},
@@ -150,7 +150,11 @@ async fn tenant_that_was_not_stopped_keeps_its_approvals() {
 #[ignore = "needs jq"]
 async fn guides_commands_resume_only_the_staffs_stops() {
     tool("jq");
-    let Fixture { server, bob, .. } = Fixture::new().await;
+    let everywhere = "namespaces = ['*']\nworkspaces = ['*']";
+    let roles =
+        [binding("stopper", "stranger", everywhere), binding("admin", "backend", everywhere)];
+    let Fixture { server, bob, .. } =
+        Fixture::with_policy(&(policy_text() + &roles.concat())).await;
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("tenants.txt"), "acme\nglobex\n").unwrap();
     let acme_owner = bob.in_namespace("acme");
@@ -159,21 +163,21 @@ async fn guides_commands_resume_only_the_staffs_stops() {
     let owners_stops = acme_owner.stops().await;
 
     // The staff stop all tenants.
-    run_guides_script(1, dir.path(), server.address).await;
+    run_guides_script(1, "stranger", dir.path(), server.address).await;
     assert_eq!(globex_owner.stops().await.len(), 1);
 
     // One owner ends the staff's stop, so a `resume` without an id would find only the owner's.
     let staffs_stop = acme_owner.stops().await.remove(1);
     acme_owner.resume(&staffs_stop.id).await.unwrap();
 
-    // The staff resume all tenants.
-    run_guides_script(2, dir.path(), server.address).await;
+    // The backend resumes all tenants.
+    run_guides_script(2, "backend", dir.path(), server.address).await;
     assert_eq!(acme_owner.stops().await, owners_stops);
     assert_eq!(globex_owner.stops().await, []);
 }
 
-/// Runs one of the recipe's shell blocks as Alice. The first block has the number 1.
-async fn run_guides_script(number: usize, dir: &Path, server: SocketAddr) {
+/// Runs one of the recipe's shell blocks as `subject`. The first block has the number 1.
+async fn run_guides_script(number: usize, subject: &str, dir: &Path, server: SocketAddr) {
     let guide = section("Stop all tenants");
     let script = guide.split("```sh").nth(number).unwrap().split("```").next().unwrap();
     let path = format!("{}:{}", program::directory().display(), std::env::var("PATH").unwrap());
@@ -181,7 +185,7 @@ async fn run_guides_script(number: usize, dir: &Path, server: SocketAddr) {
     let mut shell = program::isolated(Command::new("sh"), &["-c", script]);
     shell.current_dir(dir).env("PATH", &path).env("REASON", "an emergency");
     shell.env("APPROVAL_AUTHORITY_SERVER", server.to_string());
-    shell.env("APPROVAL_AUTHORITY_TOKEN", "alice-token-for-tests");
+    shell.env("APPROVAL_AUTHORITY_TOKEN", format!("{subject}-token-for-tests"));
     let ran = program::run(shell).await;
 
     assert_eq!(ran.code, Some(0), "{ran:?}");

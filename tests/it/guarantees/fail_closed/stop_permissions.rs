@@ -1,6 +1,6 @@
 //! Who may create a stop, resume it, and read its reason.
 
-use approval_client::proto::{ApprovalState, StopRequest, WatchStart};
+use approval_client::proto::{ApprovalState, Decision, GetPolicyRequest, StopRequest, WatchStart};
 use jiff::Timestamp;
 use serde_json::json;
 use tonic::Code;
@@ -34,6 +34,29 @@ async fn stopping_needs_an_approver_of_the_workspace_and_all_its_actions() {
     ] {
         assert_error(caller.stop(workspace, "").await, Code::PermissionDenied, "NOT_AN_APPROVER");
     }
+}
+
+#[tokio::test]
+async fn stopper_stops_and_reads_but_cannot_resume() {
+    let everywhere = "namespaces = ['*']\nworkspaces = ['*']";
+    let policy = policy_text() + &binding("stopper", "stranger", everywhere);
+    let Fixture { server, backend, .. } = Fixture::with_policy(&policy).await;
+    let mut stopper = server.caller("stranger").await;
+    let id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    let read = stopper.approvals.get_policy(GetPolicyRequest {}).await.unwrap().into_inner();
+    assert!(!format!("{read:?}").contains("[[bindings]]"), "{read:?}");
+    let decided = stopper.decide(&id, Decision::Approve).await;
+    assert_error(decided, Code::PermissionDenied, "NOT_AN_APPROVER");
+
+    let stop_id = stopper.stop("", "").await.unwrap();
+    stopper.until_state(&id, ApprovalState::Cancelled).await;
+    assert_error(backend.ask(ungated("w1")).await, Code::FailedPrecondition, "STOPPED");
+    assert_error(stopper.resume(&stop_id).await, Code::PermissionDenied, "ROLE_MISSING");
+
+    let distrusting = policy.add_key("distrusted", inline("['tokens:stranger']"));
+    server.reload(&distrusting, &tokens_text()).await;
+    assert_error(stopper.stop("w2", "").await, Code::PermissionDenied, "NOT_AN_APPROVER");
 }
 
 #[tokio::test]

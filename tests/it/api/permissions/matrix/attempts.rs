@@ -51,7 +51,12 @@ pub(in crate::api::permissions) async fn attempt(
         "Stop" => {
             let requester = "nobody".to_owned();
             let reason = "a test".to_owned();
-            let request = StopRequest { requester, reason, ..Default::default() };
+            let request = StopRequest {
+                workspace_id: "here".to_owned(),
+                requester,
+                reason,
+                ..Default::default()
+            };
             approvals.stop(request).await.map(|_| ok)
         }
         "Resume" => {

@@ -87,7 +87,8 @@ enum BindingScope {
 }
 use BindingScope::{Above, Below, Elsewhere, Here, InAnotherNamespace, Nowhere};
 
-const ROLES: [&str; 5] = ["requester", "viewer", "approver", "approver of another action", "admin"];
+const ROLES: [&str; 6] =
+    ["requester", "viewer", "stopper", "approver", "approver of another action", "admin"];
 
 /// The expected result of a call: "ok", the workspaces in a list, or the reason of the error.
 fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
@@ -106,7 +107,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
             _ => "NOT_AN_APPROVER",
         },
         // These approvers are not for all actions.
-        "Stop" => "NOT_AN_APPROVER",
+        "Stop" => ok_if(role == "stopper" && holds, "NOT_AN_APPROVER"),
         // Its own requests here.
         "WatchApprovals" if role == "requester" && holds_in_the_namespace => "here",
         "WatchApprovals" | "ListApprovals" | "ListWorkspaces" => match bound {
