@@ -29,6 +29,9 @@ const MAX_DIR_PATH_BYTES: usize = MAX_SOCKET_PATH_BYTES - "/socket/.s.PGSQL.5432
 /// connect as the superuser.
 const DEDICATED_USER: &str = "approval-authority";
 
+/// Unrelated services run as this user, so it never gets a new database.
+const SHARED_USER: &str = "nobody";
+
 /// Starts every script. The open directory arrives as stderr, because `Command` passes on only the
 /// three standard descriptors.
 const SCRIPT_PRELUDE: &str = r#"
@@ -136,30 +139,70 @@ fn check_content(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The user for the server, which refuses to run as root. Existing data keeps its owner.
+/// The user for the server, which refuses to run as root. `None` unless we are root.
 fn owner(path: &Path) -> Result<Option<User>> {
     if !geteuid().is_root() {
         return Ok(None);
     }
-    let uids = path.ancestors().take(2).filter_map(|dir| fs::metadata(dir).ok());
-    if let Some(uid) = uids.map(|dir| Uid::from_raw(dir.uid())).find(|uid| !uid.is_root())
-        && let Some(user) = User::from_uid(uid)?
-    {
-        return Ok(Some(user));
+
+    let mut candidates = Vec::new();
+    for dir in path.ancestors().take(2).filter_map(|dir| fs::metadata(dir).ok()) {
+        candidates.extend(User::from_uid(Uid::from_raw(dir.uid()))?);
     }
-    for name in [DEDICATED_USER, "postgres", "nobody"] {
-        if let Some(user) = User::from_name(name)? {
-            if name == "nobody" {
-                tracing::warn!(
-                    "PostgreSQL runs as nobody, so every process of that user can approve; create the user {DEDICATED_USER}"
-                );
-            }
-            return Ok(Some(user));
+    for name in [DEDICATED_USER, "postgres"] {
+        candidates.extend(User::from_name(name)?);
+    }
+    choose_owner(candidates, path.join("data/PG_VERSION").exists()).map(Some)
+}
+
+/// The first suitable user. Existing data keeps its owner, who is the first candidate.
+fn choose_owner(candidates: Vec<User>, has_data: bool) -> Result<User> {
+    for user in candidates.into_iter().filter(|user| !user.uid.is_root()) {
+        if user.name != SHARED_USER {
+            return Ok(user);
+        }
+        if has_data {
+            tracing::warn!(
+                "PostgreSQL runs as {SHARED_USER}, so every process of that user can approve; \
+                 create the user {DEDICATED_USER}, and give it the database with `chown -R`"
+            );
+            return Ok(user);
         }
     }
-    bail!("PostgreSQL does not run as root, and there is no user postgres or nobody")
+    bail!(
+        "PostgreSQL does not run as root, and needs its own user, because every process of that \
+         user can approve. Create one with: useradd --system --no-create-home {DEDICATED_USER}"
+    )
 }
 
 fn can_enter(user: &User, dir: &Path) -> bool {
     fs::metadata(dir).is_ok_and(|dir| dir.mode() & 0o001 != 0 || dir.uid() == user.uid.as_raw())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn users(names: &[&str]) -> Vec<User> {
+        let root = User::from_uid(Uid::from_raw(0)).unwrap().unwrap();
+        let user = |name: &&str| match *name {
+            "root" => root.clone(),
+            name => User { name: name.to_owned(), uid: Uid::from_raw(1000), ..root.clone() },
+        };
+        names.iter().map(user).collect()
+    }
+
+    #[test]
+    fn new_database_never_belongs_to_nobody() {
+        for names in [&["root"][..], &["nobody", "root"]] {
+            let error = choose_owner(users(names), false).unwrap_err().to_string();
+            assert!(error.ends_with("useradd --system --no-create-home approval-authority"));
+        }
+        assert_eq!(choose_owner(users(&["nobody", "postgres"]), false).unwrap().name, "postgres");
+    }
+
+    #[test]
+    fn existing_database_keeps_its_owner() {
+        assert_eq!(choose_owner(users(&["nobody", "postgres"]), true).unwrap().name, "nobody");
+    }
 }
