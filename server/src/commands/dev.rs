@@ -129,20 +129,18 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     let config = write_config(&dir, &settings, arguments.extra_config.as_deref())?;
 
     let data_dir = dir.join(DATA_DIR);
-    let mut database = tokio::select! {
+    let database = tokio::select! {
         database = start_database(&data_dir, IfMissing::Create) => database?,
         () = &mut stop => return Ok(()),
     };
-    if database.has_changed_schema().await? {
-        println!("The schema has changed, so dev is deleting its database and creating a new one.");
-        database.recreate().await?;
-    }
     if database.is_new && dir.join(CHECKPOINT_FILE).exists() {
         // With the checkpoints of an earlier database, the server would refuse this one.
         fs::remove_file(dir.join(CHECKPOINT_FILE))?;
     }
     // The migration's log lines would bury the instructions below. Its errors are still reported.
-    database.migrate().with_subscriber(NoSubscriber::new()).await?;
+    database.migrate().with_subscriber(NoSubscriber::new()).await.with_context(|| {
+        format!("cannot use {}; to start without its data, pass another --data-dir", dir.display())
+    })?;
 
     let (inbox, link) = match &arguments.public_url {
         Some(_) => None,
@@ -178,7 +176,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
 fn check_data_dir(dir: &Path) -> Result<()> {
     if dir.join(CONFIG_FILE).exists() {
         bail!(
-            "{} contains an installation, whose database dev could delete; run `serve` there",
+            "{} contains an installation, to which dev would add sample tokens; run `serve` there",
             dir.display()
         );
     }

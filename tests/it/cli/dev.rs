@@ -50,20 +50,22 @@ async fn dev_keeps_its_data_after_it_was_killed() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn dev_makes_a_new_database_when_the_schema_has_changed() {
-    let mut first = Dev::start_fresh().await;
-    let held = first.caller("workspace-server").await.require("w1", "delete_workspace").await;
-    let socket = first.dir.join("postgres/socket");
+async fn dev_never_deletes_a_database_that_it_cannot_upgrade() {
+    let mut dev = Dev::start_fresh().await;
+    dev.caller("workspace-server").await.require("w1", "delete_workspace").await;
+    let socket = dev.dir.join("postgres/socket");
     let url = format!("host='{}' user=authority dbname=approvals", socket.display());
-    let edit = "UPDATE approval_authority.schema_history SET checksum = '1'";
+    let edit = "UPDATE approval_authority.schema_history SET checksum = '1' WHERE version = 1";
     connect(&url).await.batch_execute(edit).await.unwrap();
-    assert_eq!(first.signal_and_wait(Signal::SIGINT).await, Some(0));
+    assert_eq!(dev.signal_and_wait(Signal::SIGINT).await, Some(0));
 
-    let mut second = Dev::start(&first.dir, &[]).await;
-    (first.remove, second.remove) = (false, true);
-    assert!(second.output.starts_with("The schema has changed"), "{}", second.output);
-    let again = second.caller("workspace-server").await.require("w1", "delete_workspace").await;
-    assert_ne!(id(&again), id(&held));
+    let mut again = program();
+    again.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(&dev.dir);
+    let refused = run(again).await;
+
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    assert!(refused.err.contains("a development build before 0.1.0"), "{refused:?}");
+    assert!(refused.err.contains("--data-dir"), "{refused:?}");
 }
 
 #[tokio::test]

@@ -161,15 +161,6 @@ impl Cluster {
         self.create_unless(exists_query, database, &format!("CREATE DATABASE {database}")).await
     }
 
-    /// Drops a database and terminates its sessions.
-    pub(super) async fn drop_database(&self, database: &str) -> Result<()> {
-        let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
-        let driver = tokio::spawn(driver);
-        client.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await?;
-        drop(client);
-        Ok(driver.await??)
-    }
-
     async fn create_unless(&self, exists_query: &str, name: &str, create: &str) -> Result<bool> {
         let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
         let driver = tokio::spawn(driver);

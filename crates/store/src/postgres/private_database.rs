@@ -93,7 +93,7 @@ impl PrivateDatabase {
             is_new,
         };
 
-        if must_exist && !database.has_migration(|state| state != MigrationState::Missing).await? {
+        if must_exist && !database.has_schema().await? {
             return Err(missing(dir));
         }
         Ok(Some(database))
@@ -166,21 +166,9 @@ impl PrivateDatabase {
         self.cluster.exited().await
     }
 
-    /// Whether a migration was edited after it was applied.
-    pub async fn has_changed_schema(&self) -> Result<bool> {
-        self.has_migration(|state| state == MigrationState::Changed).await
-    }
-
-    /// Replaces the database with an empty one. Only `dev` may do this.
-    pub async fn recreate(&mut self) -> Result<()> {
-        self.cluster.drop_database(PRIVATE_DATABASE).await?;
-        self.is_new = self.cluster.create_database(PRIVATE_DATABASE).await?;
-        Ok(())
-    }
-
-    async fn has_migration(&self, has_state: fn(MigrationState) -> bool) -> Result<bool> {
+    async fn has_schema(&self) -> Result<bool> {
         let migrations = self.owners_store()?.migrations().await?;
-        Ok(migrations.iter().any(|migration| has_state(migration.state)))
+        Ok(migrations.iter().any(|migration| migration.state != MigrationState::Missing))
     }
 
     fn owners_store(&self) -> Result<Store> {
