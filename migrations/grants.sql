@@ -1,7 +1,7 @@
 -- The service's database privileges.
 --
 -- `migrate` runs this file after the migrations every time, which revokes all other privileges.
--- After the first release, keep the privileges that servers of the previous release still use.
+-- Keep the privileges that servers of the previous release still use.
 --
 -- An attacker who steals the service's password can write and decide approvals, as the service
 -- does. They cannot rewrite requests, delete recent events, or change the schema.
@@ -16,6 +16,12 @@ GRANT SELECT ON approval_authority.schema_compatibility TO approval_authority_se
 -- The service sets the marker after a loss. It can neither clear it nor choose its time, which
 -- would free budgets.
 GRANT SELECT, INSERT (id) ON approval_authority.new_history TO approval_authority_service;
+
+-- After a failover or a restore, the service records the new history. Only these functions can.
+GRANT SELECT ON approval_authority.history TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.current_history(),
+    approval_authority.adopt_history(text[], uuid[]), approval_authority.adopt_timeline()
+    TO approval_authority_service;
 
 -- The service appends to the log. It can lock a row of log_locks, but not change it.
 GRANT SELECT, INSERT (namespace, epoch) ON approval_authority.logs TO approval_authority_service;

@@ -67,8 +67,8 @@ pub struct Settings {
     /// The TLS configuration. `None` means plaintext.
     pub tls: Option<Tls>,
     pub limits: Limits,
-    /// How long closed approvals and events are kept.
-    pub retention: SignedDuration,
+    /// How long closed approvals and events are kept. `None`: for ever.
+    pub retention: Option<SignedDuration>,
     /// How long ungated operations are allowed while the stops cannot be read from the database.
     pub stop_max_staleness: Duration,
     pub reflection: bool,

@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: The database has lost events; a consumed approval may be open again. Stop the servers that have the labels of this alert.
           runbook: docs/guides/runbook.md#approvalauthorityeventslost
+      - alert: ApprovalAuthorityHistoryChanged
+        expr: time() - max by (cluster, namespace, job) (approval_authority_history_change_timestamp_seconds > 0) < 3600
+        labels:
+          severity: critical
+        annotations:
+          summary: The database has failed over or was restored, so the open requests were cancelled. If it may have lost commits, stops and denials can be missing; then run `migrate --new-history`.
+          runbook: docs/guides/runbook.md#approvalauthorityhistorychanged
       - alert: ApprovalAuthorityPoliciesDiffer
         # Another version can compute another digest for the same file.
         expr: count by (cluster, namespace, job, version) (group by (cluster, namespace, job, version, digest) (approval_authority_policy_info)) > 1

@@ -386,6 +386,31 @@ tests:
             exp_annotations:
               summary: 'The database has lost events; a consumed approval may be open again. Stop the servers that have the labels of this alert.'
               runbook: docs/guides/runbook.md#approvalauthorityeventslost
+  - name: an asynchronous standby is promoted
+    interval: 1m
+    input_series:
+      - series: 'approval_authority_history_change_timestamp_seconds{cluster="eu",namespace="production",job="approvals",instance="a"}'
+        values: '0 0 120x90'
+      - series: 'approval_authority_history_change_timestamp_seconds{cluster="eu",namespace="staging",job="approvals",instance="a"}'
+        values: '0x92'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ApprovalAuthorityHistoryChanged
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: ApprovalAuthorityHistoryChanged
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              cluster: eu
+              namespace: production
+              job: approvals
+            exp_annotations:
+              summary: 'The database has failed over or was restored, so the open requests were cancelled. If it may have lost commits, stops and denials can be missing; then run `migrate --new-history`.'
+              runbook: docs/guides/runbook.md#approvalauthorityhistorychanged
+      - eval_time: 70m
+        alertname: ApprovalAuthorityHistoryChanged
+        exp_alerts: []
   - name: the disk is full, and most calls only read
     interval: 1m
     input_series:

@@ -34,7 +34,12 @@ impl ApprovalService {
             alias: caller.alias().as_ref().map(ToString::to_string).unwrap_or_default(),
             groups: caller.groups().iter().map(ToString::to_string).collect(),
             expire_time: caller.expires().map(convert::timestamp),
-            warnings: [write_warnings(&store), warnings(&caller, &namespace)].concat(),
+            warnings: [
+                write_warnings(&store),
+                history_warnings(&store),
+                warnings(&caller, &namespace),
+            ]
+            .concat(),
             roles,
             ..Default::default()
         };
@@ -137,6 +142,27 @@ fn write_warnings(store: &Store) -> Vec<String> {
     }
     if store.needs_new_history() {
         warnings.push(Error::NeedsNewHistory.to_string());
+    }
+    warnings
+}
+
+/// The changes of history that the database hides, and that would so leave used approvals open.
+fn history_warnings(store: &Store) -> Vec<String> {
+    let undetectable = store.undetectable_history_changes();
+    let remedy = "the operator must run `approval-authority migrate --new-history` after one";
+
+    let mut warnings = Vec::new();
+    if undetectable.failover {
+        warnings.push(format!(
+            "the database hides its timeline, so the server cannot detect a failover; {remedy}, \
+             unless it was synchronous"
+        ));
+    }
+    if undetectable.other_cluster {
+        warnings.push(format!(
+            "the database hides its system identifier, so the server may not detect a dump that \
+             was restored into another cluster; {remedy}"
+        ));
     }
     warnings
 }

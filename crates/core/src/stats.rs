@@ -10,7 +10,7 @@ const DAY: SignedDuration = SignedDuration::from_hours(24);
 
 const DEFAULT_PERIOD_DAYS: i32 = 30;
 
-/// The retention that `init` writes.
+/// Enough for a yearly audit.
 pub const MAX_PERIOD_DAYS: i32 = 400;
 
 /// Maximum number of actions that are counted separately. Requesters can invent any number of them.

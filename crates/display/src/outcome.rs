@@ -34,7 +34,7 @@ pub(crate) fn why_expired(approval: &Approval) -> &'static str {
 pub fn why_cancelled(approval: &Approval) -> &'static str {
     match approval.cancellation.as_ref().map(|cancellation| cancellation.cause()) {
         Some(CancellationCause::Stop) => "it was stopped",
-        Some(CancellationCause::Restore) => "the database was restored from a backup",
+        Some(CancellationCause::Restore) => "the database was restored or failed over",
         Some(CancellationCause::Denial) => "the same operation was denied",
         Some(CancellationCause::WorkspaceMoved) => "its workspace was moved",
         Some(CancellationCause::WorkspaceTagsChanged) => "the tags of its workspace were changed",
@@ -106,7 +106,7 @@ mod tests {
     fn cancelled_approval_shows_the_cause() {
         for (cause, expected) in [
             (CancellationCause::Stop, "it was stopped"),
-            (CancellationCause::Restore, "the database was restored from a backup"),
+            (CancellationCause::Restore, "the database was restored or failed over"),
         ] {
             let cancellation =
                 approval_api::proto::Cancellation { cause: cause.into(), ..Default::default() };

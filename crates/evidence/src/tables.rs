@@ -4,7 +4,7 @@
 //! The events say which rows must exist. Each stored row is compared with its replayed one and
 //! crossed off, and whatever is left at the end was deleted. Errors are sentences for the auditor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::OnBehalfOf;
 use approval_core::approval::{
@@ -111,6 +111,8 @@ pub(super) struct ReplayedTables {
     stops: BTreeMap<Uuid, (u64, StopRow)>,
     /// What the event `RESUMED` says about each stop.
     resumed: BTreeMap<Uuid, StopRow>,
+    /// The stops that have an erased event.
+    erased_stops: BTreeSet<Uuid>,
     /// The flag is whether the approval's hashes were erased.
     denials: BTreeMap<Uuid, (DenialRow, bool)>,
     uses: BTreeMap<u64, UseRow>,
@@ -226,6 +228,11 @@ impl ReplayedTables {
         }
     }
 
+    /// Notes that an event of a stop was erased, which is allowed only once the stop is resumed.
+    pub(super) fn add_erased_stop(&mut self, id: Uuid) {
+        self.erased_stops.insert(id);
+    }
+
     /// Reports an error at the end, unless the namespace is stopped permanently.
     pub(super) fn require_permanent_stop(&mut self, why: impl FnOnce() -> String) {
         self.unless_permanent_stop.get_or_insert_with(why);
@@ -310,6 +317,13 @@ impl ReplayedTables {
         // No event says when the sweep is done, but it cannot be done while it has work left.
         replayed.is_swept = row.is_swept;
         compare(row, &replayed)?;
+
+        // Otherwise an erasure could take the requester out of an active stop.
+        if row.resume_time.is_none() && self.erased_stops.contains(&row.id) {
+            self.require_permanent_stop(|| {
+                format!("the active stop {} was erased, but its namespace was not", row.id)
+            });
+        }
 
         match self.open.iter().find(|open| row.is_swept && open.is_ended_by(row, revision)) {
             Some(OpenApproval { id, .. }) => {

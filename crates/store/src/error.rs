@@ -60,6 +60,9 @@ pub enum StoreError {
     Unknown,
     /// The database has lost commits, or its restore is unfinished. Nothing was changed.
     NeedsNewHistory,
+    /// The open approvals are from [an earlier history](crate::log::history), and must be cancelled
+    /// first. For a batch that cancels them, that is done already. Nothing was changed.
+    OtherHistory,
     /// The namespace has no log yet.
     NoLog,
     /// An event cannot be hashed, because this version does not know its cancellation cause.
@@ -154,6 +157,7 @@ impl StoreError {
             | Self::TooLarge
             | Self::NoLog
             | Self::NeedsNewHistory
+            | Self::OtherHistory
             | Self::NeedsNewerVersion { .. } => self,
         }
     }
@@ -170,6 +174,7 @@ impl StoreError {
             | Self::TooLarge
             | Self::NoLog
             | Self::NeedsNewHistory
+            | Self::OtherHistory
             | Self::NeedsNewerVersion { .. } => None,
         }
     }
@@ -191,6 +196,7 @@ impl std::fmt::Display for StoreError {
             Self::TooLarge => f.write_str("the approvals are too large to read together"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NeedsNewHistory => write!(f, "{}", Error::NeedsNewHistory),
+            Self::OtherHistory => f.write_str("the database has failed over or was restored"),
             Self::NoLog => f.write_str("the namespace has no log"),
             Self::NeedsNewerVersion { revision } => write!(
                 f,
@@ -233,6 +239,7 @@ impl From<StoreError> for Error {
                 Self::StoreFull
             }
             StoreError::NeedsNewHistory => Self::NeedsNewHistory,
+            StoreError::OtherHistory => Self::StoreUnavailable,
             StoreError::Unknown => Self::OutcomeUnknown,
             StoreError::Internal(_)
             | StoreError::Corrupt(_)

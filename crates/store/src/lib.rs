@@ -110,6 +110,11 @@ pub struct Store {
     writes_new_history: bool,
     /// Whether new events get leaves.
     writes_leaves: bool,
+    /// Whether the operator has promised that only a synchronous standby is ever promoted.
+    is_failover_synchronous: bool,
+    /// Whether its batches cancel the approvals of an earlier history, instead of serving calls.
+    expects_changed_history: bool,
+    polled_history: Arc<log::history::PolledHistory>,
     losses: Arc<log::loss::LossDetector>,
     /// Set if the latest check found row-level security on one of our tables.
     row_security_error: Arc<Mutex<Option<StoreError>>>,
@@ -155,6 +160,9 @@ impl Store {
             stored_aliases: Arc::default(),
             writes_new_history: false,
             writes_leaves: false,
+            is_failover_synchronous: false,
+            expects_changed_history: false,
+            polled_history: Arc::default(),
             losses: Arc::default(),
             row_security_error: Arc::default(),
         })

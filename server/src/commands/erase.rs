@@ -34,7 +34,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub(super) struct EraseArgs {
-    /// The full id of the approval or budget use, as in `approvalctl list --output csv`.
+    /// The full id of the approval or budget use, as in `approvalctl list --output csv`, or of a
+    /// resumed stop, as in `approvalctl watch --from oldest --output json`.
     #[arg(required_unless_present = "all")]
     id: Option<Uuid>,
     /// The namespace; required with `--all` [default: default]
@@ -73,7 +74,9 @@ async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uu
     match erased {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => {
-            bail!("the namespace {namespace} has no approval or budget use {id}; check --namespace")
+            bail!(
+                "the namespace {namespace} has no approval, budget use or stop {id}; check --namespace"
+            )
         }
         Ok(Err(NotErased::InForce)) => {
             bail!("{id} is open, or its denial's cooldown is still active; try again later")
@@ -82,6 +85,9 @@ async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uu
             "erasing {id} would let the person who lifted its denial self-approve the operation; \
              try again after the original cooldown"
         ),
+        Ok(Err(NotErased::StopInForce)) => {
+            bail!("the stop {id} is still in force; try again ten minutes after it is resumed")
+        }
         Ok(Err(NotErased::Already)) => bail!("{id} is already erased"),
         Err(failure @ StoreError::Denied(_)) => {
             return Err(anyhow!(failure)

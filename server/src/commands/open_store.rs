@@ -63,7 +63,7 @@ impl OwnerStore {
 
 fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store> {
     let database = &config.database;
-    let store = Store::new(&StoreConfig {
+    let mut store = Store::new(&StoreConfig {
         url,
         url_file,
         notify_url: (!database.notify_url.is_empty()).then(|| database.notify_url.clone()),
@@ -72,6 +72,10 @@ fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store
         pool_size: database.pool_size,
     })
     .map_err(invalid_settings)?;
+
+    if database.synchronous_failover {
+        store = store.with_synchronous_failover();
+    }
     Ok(if config.evidence.is_some() { store.with_leaves() } else { store })
 }
 

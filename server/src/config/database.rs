@@ -45,6 +45,10 @@ pub struct DatabaseConfig {
     /// Whether `serve` applies missing migrations.
     #[serde(default)]
     pub migrate_on_start: bool,
+    /// The operator's promise that only a synchronous standby is ever promoted. A failover then
+    /// cancels no request.
+    #[serde(default)]
+    pub synchronous_failover: bool,
 }
 
 impl std::fmt::Debug for DatabaseConfig {
@@ -53,6 +57,7 @@ impl std::fmt::Debug for DatabaseConfig {
         f.debug_struct("DatabaseConfig")
             .field("pool_size", &self.pool_size)
             .field("migrate_on_start", &self.migrate_on_start)
+            .field("synchronous_failover", &self.synchronous_failover)
             .finish_non_exhaustive()
     }
 }

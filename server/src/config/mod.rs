@@ -261,7 +261,7 @@ impl Config {
         }
         approval_notify::config::check(&self.notify).map_err(|why| why.to_string())?;
 
-        if self.retention.events < MIN_RETENTION {
+        if self.retention.events().is_some_and(|age| age < MIN_RETENTION) {
             return Err("retention.events must be at least a day".to_owned());
         }
         self.telemetry.check()?;

@@ -203,17 +203,15 @@ impl LimitsConfig {
 }
 
 /// `[retention]`
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RetentionConfig {
-    /// How long to keep events, and approvals whose events are all older.
-    #[serde(deserialize_with = "duration::deserialize")]
-    pub events: SignedDuration,
+    events: Option<duration::HumanDuration>,
 }
 
-impl Default for RetentionConfig {
-    fn default() -> Self {
-        // A quarter has up to 92 days, and is exported after its end.
-        Self { events: SignedDuration::from_hours(120 * 24) }
+impl RetentionConfig {
+    /// How long to keep events, and approvals whose events are all older. `None`: for ever.
+    pub fn events(&self) -> Option<SignedDuration> {
+        self.events.map(|age| age.0)
     }
 }

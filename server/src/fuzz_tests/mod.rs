@@ -112,7 +112,7 @@ impl Harness {
             access,
             tls: None,
             limits,
-            retention: SignedDuration::from_hours(24),
+            retention: Some(SignedDuration::from_hours(24)),
             stop_max_staleness: write_timeout,
             reflection: false,
             readiness: Readiness::default(),

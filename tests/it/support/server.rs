@@ -91,6 +91,7 @@ pub struct ServerBuilder {
     limits: Option<Limits>,
     issuers: Option<Issuers>,
     has_inbox: bool,
+    is_failover_synchronous: bool,
     notify: Vec<EndpointGroup>,
     notify_delays: Delays,
     process: ProcessOptions,
@@ -121,6 +122,11 @@ impl ServerBuilder {
 
     pub fn tokens(self, tokens: &str) -> Self {
         Self { tokens: tokens.to_owned(), ..self }
+    }
+
+    /// Sets `database.synchronous_failover`.
+    pub fn synchronous_failover(self) -> Self {
+        Self { is_failover_synchronous: true, ..self }
     }
 
     /// For `start`. The default is [`LIMITS`].
@@ -213,7 +219,10 @@ impl ServerBuilder {
         let access = access(&self.policy, &self.tokens, self.issuers.unwrap_or_default());
         let (sender, receiver) = watch::channel(access);
         let limits = self.limits.unwrap_or(LIMITS);
-        let settings = Settings { limits, ..settings(&self.url, receiver) };
+        let mut settings = Settings { limits, ..settings(&self.url, receiver) };
+        if self.is_failover_synchronous {
+            settings.store = settings.store.with_synchronous_failover();
+        }
         let Self { notify, notify_delays, .. } = self;
         let extensions = Extensions { inbox, notify, notify_delays, ..Extensions::default() };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -250,6 +259,9 @@ impl ServerBuilder {
         }
         let mut command = max_memory_mib.map_or_else(program, program_with_max_memory);
         command.envs(variables);
+        if self.is_failover_synchronous {
+            command.env("APPROVAL_AUTHORITY_DATABASE__SYNCHRONOUS_FAILOVER", "true");
+        }
         Process::run(dir, command).await
     }
 }
@@ -260,7 +272,7 @@ fn settings(url: &str, access: watch::Receiver<Arc<Access>>) -> Settings {
         access,
         tls: None,
         limits: LIMITS,
-        retention: RETENTION,
+        retention: Some(RETENTION),
         stop_max_staleness: Duration::from_secs(60),
         reflection: true,
         readiness: Readiness::default(),

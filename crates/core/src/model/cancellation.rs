@@ -13,7 +13,7 @@ use uuid::Uuid;
 pub enum CancelCause {
     /// The stop with this id.
     Stop(Uuid),
-    /// The database was restored from a backup, which can reopen approvals that were consumed.
+    /// The database was restored or has failed over, which can reopen approvals that were consumed.
     Restore,
     /// The approval with this id, which is for the same operation, was denied.
     Denial(Uuid),
@@ -65,7 +65,7 @@ impl fmt::Display for CancelCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stop(id) => write!(f, "it was stopped (stop {id})"),
-            Self::Restore => f.write_str("a backup was restored"),
+            Self::Restore => f.write_str("the database was restored or has failed over"),
             Self::Denial(id) => write!(f, "the same operation was denied (request {id})"),
             Self::WorkspaceMoved => f.write_str("its workspace was moved"),
             Self::WorkspaceTagsChanged => f.write_str("the tags of its workspace were changed"),

@@ -28,8 +28,8 @@ impl Deref for ApprovalView {
 pub struct Annotations {
     /// The last run of its series. Only an open approval has one.
     pub last_run: Option<Arc<Run>>,
-    /// When a backup was restored, if its series has had no run since, so that later runs than
-    /// `last_run` may be lost. Only a pending approval has it.
+    /// When the database was restored or failed over, if its series has had no run since, so that
+    /// later runs than `last_run` may be lost. Only a pending approval has it.
     pub restore_time: Option<Timestamp>,
     /// Events leave it out, because it is an event itself.
     pub follow_up: Option<Box<FollowUp>>,

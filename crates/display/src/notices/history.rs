@@ -70,9 +70,9 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
             NoticeKind::Restored,
             "May have run",
             Message::at(
-                "This may already have run: a backup was restored",
+                "This may already have run: the database was restored or failed over",
                 time,
-                ", and runs after that backup are not recorded.",
+                ", and may have lost the record of a run.",
             ),
         ),
         EndingKind::Ran => already_ran(approval, time, result(ending), ending.count),

@@ -263,7 +263,7 @@ mod tests {
         for (same_operation, restore_time, expected) in [
             (false, None, ""),
             (true, None, "Ran before"),
-            (false, Some(Timestamp::default()), "Backup restored"),
+            (false, Some(Timestamp::default()), "Runs may be missing"),
         ] {
             let last_run = Some(Run { same_operation, ..Run::default() });
             let series = Some(SeriesStatus { last_run, restore_time, ..Default::default() });

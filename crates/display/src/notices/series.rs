@@ -58,11 +58,11 @@ fn last_run(series: &SeriesStatus, run: &Run) -> Notice {
 fn restored(series: &SeriesStatus, time: Timestamp) -> Notice {
     let since = if series.last_run.is_some() { " since the last known run," } else { "" };
     let message = Message::at(
-        &format!("A backup was restored{since}"),
+        &format!("The database was restored or failed over{since}"),
         time,
-        ". Runs after that backup are not recorded, so check what really ran last.",
+        ". It may have lost the record of a run, so check what really ran last.",
     );
-    warning(NoticeKind::Restored, "Backup restored", message)
+    warning(NoticeKind::Restored, "Runs may be missing", message)
 }
 
 fn title(run: Option<&Run>) -> String {

@@ -13,6 +13,7 @@ pub mod checkpoint_file;
 mod clock_skew;
 mod deadlines;
 mod distrust;
+mod history_change;
 mod pending_count;
 mod retention;
 mod shell_analyses;
@@ -26,13 +27,13 @@ pub use shell_analyses::forget_unused_analyses;
 pub struct BackgroundJobs {
     store: Store,
     executor: Executor,
-    retention: SignedDuration,
+    retention: Option<SignedDuration>,
 }
 
 impl BackgroundJobs {
-    /// Retention deletes events that are older than `retention`, and each
-    /// approval with its last event.
-    pub fn new(store: Store, executor: Executor, retention: SignedDuration) -> Self {
+    /// Retention deletes events that are older than `retention`, and each approval with its last
+    /// event. With `None`, it deletes neither.
+    pub fn new(store: Store, executor: Executor, retention: Option<SignedDuration>) -> Self {
         Self { store: store.for_background(), executor, retention }
     }
 
@@ -41,6 +42,7 @@ impl BackgroundJobs {
         tokio::join!(
             restart_on_panic("deadlines", || deadlines::run(&self.store, &self.executor)),
             restart_on_panic("retention", || retention::run(&self.store, self.retention)),
+            restart_on_panic("history", || history_change::run(&self.store, &self.executor)),
             restart_on_panic("counting", || pending_count::run(&self.store)),
             restart_on_panic("comparing clocks", || clock_skew::run(&self.store))
         );

@@ -18,14 +18,25 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Chunks that are deleted from one log before retention moves on to the next log.
 const MAX_CHUNKS_PER_LOG: usize = 50;
 
+/// How long a proxy's unused request counts are kept without `retention.events`. They are no
+/// records, and the reports of observe mode should describe recent traffic.
+const REQUEST_GROUP_AGE: SignedDuration = SignedDuration::from_hours(120 * 24);
+
 /// The last denial that was logged for holding back each namespace, so that each is logged once.
 type LoggedDenials = HashMap<Namespace, Uuid>;
 
 /// Deletes old events and approvals until this is dropped. `age` is how long events are kept.
-pub(super) async fn run(store: &Store, age: SignedDuration) {
+/// With `None`, this deletes only old request counts.
+pub(super) async fn run(store: &Store, age: Option<SignedDuration>) {
     let mut logged = LoggedDenials::new();
     loop {
-        let done = one_round(store, age, &mut logged).await;
+        let done = match age {
+            Some(age) => one_round(store, age, &mut logged).await,
+            None => {
+                let deleted = store.delete_old_request_groups(REQUEST_GROUP_AGE).await;
+                deleted.map(|()| RemainingWork::Nothing)
+            }
+        };
         match &done {
             Ok(_) => METRICS.retention_last_run.set(Timestamp::now().as_second()),
             Err(failure) => failure.log("cannot delete all old data yet"),

@@ -24,6 +24,7 @@ use super::{
     queue::Lane,
     steps::decide_jobs,
 };
+use crate::retry::log_retry;
 
 /// How many times a batch is attempted if the database was unreachable or rolled it back.
 const MAX_ATTEMPTS: u32 = 2;
@@ -90,6 +91,16 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                 let announcer = shared.store.announcer();
                 changed.iter().for_each(|namespace| announcer.announce(namespace));
                 return None;
+            }
+            // This is no failed attempt. The loop repeats only if the history changes again.
+            Err(StoreError::OtherHistory) if !shared.store.expects_changed_history() => {
+                attempts -= 1;
+                if let Err(error) = shared.adopt_history().await {
+                    // The outcome of the cancellations may be unknown, but not that of these jobs.
+                    log_retry(&error, "cannot cancel the approvals of an earlier history yet");
+                    fail(jobs, StoreError::OtherHistory);
+                    return None;
+                }
             }
             Err(StoreError::TooLarge) if jobs.len() > 1 => return Some(Split::Halves(jobs)),
             Err(

@@ -63,7 +63,10 @@ impl Executor {
         Ok(cancelled)
     }
 
-    async fn cancel_for_restore(&self, (namespace, id): &ApprovalKey) -> Result<(), Error> {
+    pub(super) async fn cancel_for_restore(
+        &self,
+        (namespace, id): &ApprovalKey,
+    ) -> Result<(), Error> {
         let cancel = Command::Cancel { cause: CancelCause::Restore, by: None };
         self.own_command(namespace, *id, cancel, CommitPermissions::unchecked()).await.map(drop)
     }

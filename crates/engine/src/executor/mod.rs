@@ -45,6 +45,7 @@ use crate::{attempt::Attempt, auth::commit_permissions::CommitPermissions, call_
 mod batch;
 mod cancel;
 mod history;
+mod history_change;
 mod in_doubt;
 mod job;
 mod lookup;
@@ -93,6 +94,8 @@ struct Shared {
     /// namespaces only once.
     stuck_logs: Mutex<HashSet<Namespace>>,
     tree_changes: tree::TreeQueues,
+    /// Held while this server adopts a changed history.
+    adopting_history: tokio::sync::Mutex<()>,
 }
 
 impl Executor {
@@ -113,6 +116,7 @@ impl Executor {
                 seen,
                 stuck_logs: Mutex::default(),
                 tree_changes,
+                adopting_history: Default::default(),
             }),
         }
     }

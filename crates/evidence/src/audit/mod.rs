@@ -196,11 +196,13 @@ impl Audit {
         );
 
         self.counts.erased += u64::from(event.private_hash.is_some());
-        // Otherwise an erasure could take the requester out of an active stop.
         if event.private_hash.is_some() && leaf.budget_use.is_none() {
-            self.tables.require_permanent_stop(|| {
-                format!("{} was erased, but its namespace was not", name())
-            });
+            match leaf.stop_id {
+                Some(id) => self.tables.add_erased_stop(id),
+                None => self.tables.require_permanent_stop(|| {
+                    format!("{} was erased, but its namespace was not", name())
+                }),
+            }
         }
 
         self.verdicts.check_use(*revision, leaf);

@@ -40,6 +40,7 @@ pub struct Metrics {
     /// Labelled with the component, such as `database`. The runbook lists them.
     pub failing: IntGaugeVec,
     pub lost_histories: IntCounter,
+    pub history_change_time: IntGauge,
     pub log_lines_dropped: IntCounter,
     pub calls_handled: IntCounterVec,
     pub calls_seconds: HistogramVec,
@@ -159,6 +160,10 @@ impl Metrics {
             lost_histories: register_int_counter!(
                 "approval_authority_lost_histories_total",
                 "Times that a log was missing events that this server had seen"
+            )?,
+            history_change_time: register_int_gauge!(
+                "approval_authority_history_change_timestamp_seconds",
+                "When a failover or a restore last cancelled the open requests; 0 if none has since `migrate --new-history`"
             )?,
             log_lines_dropped: register_int_counter!(
                 "approval_authority_log_lines_dropped_total",

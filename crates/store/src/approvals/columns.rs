@@ -307,7 +307,10 @@ pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
             AND ({shows_run})
     ) END AS last_run,
     CASE WHEN a.series_hash IS NOT NULL AND {state} = 'PENDING' THEN (
-        SELECT max(r.restore_time) FROM approval_authority.restores AS r
+        SELECT max(r.restore_time) FROM (
+            SELECT restore_time FROM approval_authority.restores
+            UNION ALL SELECT replay_cutoff FROM approval_authority.history
+        ) AS r
         WHERE r.restore_time > coalesce((
             SELECT (s.last_run ->> 'time')::timestamptz FROM approval_authority.series AS s
             WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash

@@ -119,6 +119,7 @@ impl Store {
     ///
     /// [`StoreError::NoLog`] if a namespace has no log yet. [`StoreError::TooLarge`] if there are
     /// several commands, and one read of their approvals exceeds 8 MiB.
+    /// [`StoreError::OtherHistory`] after a failover or a restore.
     pub async fn lock_and_read(
         &self,
         subjects: &Subjects<'_>,
@@ -128,7 +129,7 @@ impl Store {
             LockMode::Wait => self.wait_for_logs(subjects, None).await?,
             LockMode::SkipLocked => self.skip_locked_logs(subjects).await?,
         };
-        finish_reads(tx, &locked, first, subjects).await
+        finish_reads(self, tx, &locked, first, subjects).await
     }
 
     /// Like [`Self::lock_and_read`], but it waits up to 100 ms for the logs before it skips any.
@@ -140,7 +141,7 @@ impl Store {
             Err(StoreError::Busy(_)) => self.skip_locked_logs(subjects).await?,
             begun => begun?,
         };
-        finish_reads(tx, &locked, first, subjects).await
+        finish_reads(self, tx, &locked, first, subjects).await
     }
 
     /// Sends BEGIN, the lock and the reads in one round trip. If the lock fails, PostgreSQL skips
@@ -223,6 +224,7 @@ impl Store {
 }
 
 async fn finish_reads(
+    store: &Store,
     tx: Transaction,
     locked: &BTreeSet<Namespace>,
     first: FirstReads,
@@ -232,6 +234,11 @@ async fn finish_reads(
         tx.rollback().await?;
         return Err(StoreError::NoLog);
     }
+    if let Err(failure) = store.check_history_allows_writes(first.history) {
+        tx.rollback().await?;
+        return Err(failure);
+    }
+
     let reads = first.finish(&tx, subjects, locked).await?;
     Ok((BatchTransaction(tx), reads))
 }

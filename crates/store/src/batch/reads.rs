@@ -26,7 +26,8 @@ use crate::{
         locks::{self, Locked},
     },
     client::{read_limit::ReadLimit, transaction::Transaction},
-    log, removed_passkeys, stops, workspaces,
+    log::{self, history::History},
+    removed_passkeys, stops, workspaces,
 };
 
 /// The logs and rows that a batch must lock and read for its commands.
@@ -154,6 +155,7 @@ pub(super) struct FirstReads {
     now: Timestamp,
     /// As in [`log::HeadsAndTime`].
     has_stops: bool,
+    pub(super) history: History,
     locked: Locked,
     inputs: Inputs,
     /// The calls whose inputs are incomplete.
@@ -212,7 +214,7 @@ impl FirstReads {
 
         let placements = placements?;
         let series = series?;
-        let log::HeadsAndTime { heads, mut now, has_stops } = heads?;
+        let log::HeadsAndTime { heads, mut now, has_stops, history } = heads?;
         if let Some(usages) = usages? {
             now = usages.now;
             for (job, usages) in usages.of_calls {
@@ -220,7 +222,17 @@ impl FirstReads {
             }
         }
 
-        Ok(Self { heads, now, has_stops, locked, inputs, blocked_calls, placements, series })
+        Ok(Self {
+            heads,
+            now,
+            has_stops,
+            history,
+            locked,
+            inputs,
+            blocked_calls,
+            placements,
+            series,
+        })
     }
 
     pub(super) fn has_all_logs(&self, subjects: &Subjects<'_>) -> bool {
@@ -239,6 +251,7 @@ impl FirstReads {
             mut heads,
             now,
             has_stops,
+            history,
             locked,
             mut inputs,
             blocked_calls,
@@ -269,6 +282,7 @@ impl FirstReads {
         for inputs in inputs.values_mut() {
             let denial = denial_of_named(inputs).and_then(|key| denials.get(&key));
             inputs.denial_of_named = denial.map(|view| view.approval.clone());
+            inputs.replay_cutoff = inputs.replay_cutoff.max(history.replay_cutoff);
         }
 
         let mut paths = BTreeMap::new();

@@ -57,6 +57,8 @@ pub(crate) struct Transaction {
     pub(crate) writes_new_history: bool,
     /// Whether new events are hashed as leaves of the signed log.
     pub(crate) writes_leaves: bool,
+    /// Whether a new timeline continues the same history.
+    pub(crate) is_failover_synchronous: bool,
     /// Detects commits that a failover has lost.
     pub(crate) losses: Arc<LossDetector>,
     /// The events that this transaction has seen and appended. The commit passes them to `losses`.
@@ -114,11 +116,12 @@ impl Store {
     fn unopened(&self, lease: Lease) -> Transaction {
         // Until COMMIT or ROLLBACK succeeds, dropping the lease must close the connection.
         lease.mark_broken();
-        let Self { writes_new_history, writes_leaves, .. } = *self;
+        let Self { writes_new_history, writes_leaves, is_failover_synchronous, .. } = *self;
         Transaction {
             lease,
             writes_new_history,
             writes_leaves,
+            is_failover_synchronous,
             losses: self.losses.clone(),
             progress: Mutex::default(),
         }

@@ -1,4 +1,5 @@
-//! Erases the personal data of an approval, a budget use or a namespace. The Merkle leaves stay.
+//! Erases the personal data of an approval, a budget use, a stop or a namespace. The Merkle leaves
+//! stay.
 //!
 //! The writes don't use the statement cache, because only the `erase` command runs them.
 
@@ -17,18 +18,21 @@ use crate::{
 };
 
 pub mod namespace;
+mod stop;
 
 /// Why nothing was erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotErased {
-    /// There is no such approval or budget use.
+    /// There is no such approval, budget use or stop.
     Missing,
     /// The approval is open, or its denial still refuses the same request.
     InForce,
     /// The approval's denial was lifted, and the original cooldown has not ended. Until then, the
     /// person who lifted it cannot self-approve the operation, so their name is still needed.
     RecentlyLifted,
-    /// The approval was already erased.
+    /// The stop is active, or was resumed so recently that it still refuses retries.
+    StopInForce,
+    /// It was already erased.
     Already,
 }
 
@@ -131,8 +135,9 @@ SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
 WHERE u.namespace = $1 AND u.id = $2";
 
 impl Store {
-    /// Erases the names, the reasons and the context of a closed approval, or the person, the
-    /// reason and the context of a budget use. Only the schema's owner may do this.
+    /// Erases the names, the reasons and the context of a closed approval; the person, the reason
+    /// and the context of a budget use; or the names and the reasons of a resumed stop. Only the
+    /// schema's owner may do this.
     pub async fn erase(
         &self,
         namespace: &Namespace,
@@ -214,15 +219,12 @@ async fn erase_use(
     id: Uuid,
 ) -> Result<Result<(), NotErased>, StoreError> {
     let locked = tx.rows(LOCK_USE, &[&namespace, &id]).await?;
-    let refusal = match locked.first().map(|row| row.get("is_erased")) {
-        None => Some(NotErased::Missing),
-        Some(true) => Some(NotErased::Already),
-        Some(false) => None,
-    };
-    if let Some(refusal) = refusal {
+    let Some(used) = locked.first() else { return stop::erase_stop(tx, namespace, id).await };
+    if used.get("is_erased") {
         tx.rollback().await?;
-        return Ok(Err(refusal));
+        return Ok(Err(NotErased::Already));
     }
+
     // Retention deletes the event first if the budget's window is longer.
     let rows = tx.rows(&USE_EVENT, &[&namespace, &id]).await?;
     let event = rows.first().map(leaves::plain_event).transpose()?;

@@ -10,7 +10,7 @@ use super::{erase_approvals, plain_private_hash};
 use crate::{
     Store, StoreError,
     approvals::sizes::{self, HISTORY_SIZES},
-    client::rows::Columns,
+    client::{rows::Columns, transaction::Transaction},
     evidence::leaves::{self, PLAIN_EVENTS_BETWEEN},
 };
 
@@ -50,6 +50,7 @@ SET stopped_by = 'erased:erased', stopped_by_alias = NULL, reason = '', aliases 
 WHERE s.namespace = $1 AND s.stopped_by <> 'erased:erased' AND s.resume_time IS NOT NULL"
     };
 }
+pub(super) use erase_stops;
 
 /// Erases events, and the rows that an audit compares them with.
 const ERASE_PLAIN_EVENTS: &str = concat!(
@@ -184,7 +185,9 @@ impl Store {
         let (start, end) = contents.revisions.into_inner();
         for first in (start..=end).step_by(CHUNK_SIZE as usize) {
             let last = end.min(first + CHUNK_SIZE - 1);
-            self.erase_plain_events(name, first, last).await?;
+            let tx = self.begin_erasure(name).await?;
+            erase_plain_events(&tx, name, first, last).await?;
+            tx.commit().await?;
             report(Progress::Events { done: last - start + 1, total: end - start + 1 });
         }
 
@@ -222,25 +225,25 @@ impl Store {
         tx.commit().await?;
         Ok(ids)
     }
+}
 
-    /// The permanent stop keeps its actor and its reason, as the record of the erasure.
-    async fn erase_plain_events(
-        &self,
-        namespace: &str,
-        first: i64,
-        last: i64,
-    ) -> Result<(), StoreError> {
-        let tx = self.begin_erasure(namespace).await?;
-        let mut revisions: Vec<i64> = Vec::new();
-        let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
-        for row in &tx.rows(&PLAIN_EVENTS_BETWEEN, &[&namespace, &first, &last]).await? {
-            let event = leaves::plain_event(row)?;
-            if event.leaf.stop_id != Some(Stop::PERMANENT_ID) {
-                revisions.push(event.revision.cast_signed());
-                hashes.push(plain_private_hash(&event)?);
-            }
+/// Erases the events without an approval in a range of revisions. The permanent stop keeps its
+/// actor and its reason, as the record of the erasure.
+pub(super) async fn erase_plain_events(
+    tx: &Transaction,
+    namespace: &str,
+    first: i64,
+    last: i64,
+) -> Result<(), StoreError> {
+    let mut revisions: Vec<i64> = Vec::new();
+    let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
+    for row in &tx.rows(&PLAIN_EVENTS_BETWEEN, &[&namespace, &first, &last]).await? {
+        let event = leaves::plain_event(row)?;
+        if event.leaf.stop_id != Some(Stop::PERMANENT_ID) {
+            revisions.push(event.revision.cast_signed());
+            hashes.push(plain_private_hash(&event)?);
         }
-        tx.rows(ERASE_PLAIN_EVENTS, &[&namespace, &first, &last, &revisions, &hashes]).await?;
-        tx.commit().await
     }
+
+    tx.rows(ERASE_PLAIN_EVENTS, &[&namespace, &first, &last, &revisions, &hashes]).await.map(drop)
 }

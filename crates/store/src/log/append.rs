@@ -22,6 +22,7 @@ use crate::{
         self, Position,
         columns::{self, APPEND, NewRow},
         confirmed::ConfirmedEvent,
+        history::History,
     },
 };
 
@@ -115,6 +116,7 @@ pub(crate) struct LockedLog<'a> {
     pub(crate) head: i64,
     /// The time, read under the lock.
     pub(crate) now: Timestamp,
+    pub(crate) history: History,
 }
 
 impl LockedLog<'_> {
@@ -146,9 +148,9 @@ impl Store {
             let tx = self.begin().await?;
             let locked = log::lock_and_read_heads(&tx, &[namespace.as_str()], lock_mode).await;
             match locked {
-                Ok((heads, now)) => {
+                Ok(log::HeadsAndTime { heads, now, history, .. }) => {
                     let head = *heads.get(namespace).ok_or(StoreError::NoLog)?;
-                    return Ok(LockedLog { store: self, tx, namespace, head, now });
+                    return Ok(LockedLog { store: self, tx, namespace, head, now, history });
                 }
                 Err(StoreError::NoLog) => {
                     tx.rollback().await?;

@@ -11,7 +11,10 @@ use jiff::Timestamp;
 use tokio_postgres::{Row, Statement};
 use uuid::Uuid;
 
-use self::confirmed::{ConfirmedEvent, LogProgress, missing_event};
+use self::{
+    confirmed::{ConfirmedEvent, LogProgress, missing_event},
+    history::{History, compared_history, history_columns},
+};
 use super::{
     Lease, Store, StoreError,
     client::{
@@ -27,6 +30,7 @@ pub mod changed;
 pub(crate) mod columns;
 pub mod confirmed;
 pub mod events;
+pub mod history;
 pub mod loss;
 pub mod retention;
 pub mod tails;
@@ -91,8 +95,8 @@ CROSS JOIN LATERAL (
     WHERE l.namespace = q.namespace FOR UPDATE SKIP LOCKED
 ) AS l";
 
-/// The last revision of each log, the time, and whether anything is stopped. The statement begins
-/// after the locks were granted, and so sees all that was committed before.
+/// The last revision of each log, the time, the history, and whether anything is stopped. The
+/// statement begins after the locks were granted, and so sees all that was committed before.
 ///
 /// `$4` lists the logs. `missing_event!` uses `$1` to `$3` to check that the database still has the
 /// events that this server saw committed.
@@ -105,13 +109,17 @@ SELECT /* heads_and_time() */ l.namespace, l.epoch, l.floor_revision, l.floor_ta
         WHERE s.namespace = l.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
     ) AS has_stops, ",
     missing_event!(),
+    ", ",
+    history_columns!(),
     "
 FROM unnest($4::text[]) AS q (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = q.namespace
 LEFT JOIN LATERAL (
     SELECT t.revision, t.batch_id FROM approval_authority.events AS t
     WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
-) AS e ON true"
+) AS e ON true
+CROSS JOIN ",
+    compared_history!()
 );
 
 impl Log {
@@ -231,6 +239,8 @@ pub(super) struct HeadsAndTime {
     /// Whether one of the namespaces has a stop that is active, or that was resumed but may still
     /// have older approvals to cancel.
     pub(super) has_stops: bool,
+    /// It is read only together with a log. Without one, the transaction can append nothing.
+    pub(super) history: History,
 }
 
 /// Reads each log's last revision and the time. Logs that do not exist are omitted.
@@ -245,6 +255,7 @@ pub(super) async fn heads_and_time(
     let mut heads = BTreeMap::new();
     let mut now = Timestamp::MIN;
     let mut has_stops = false;
+    let mut history = History::default();
     let mut last_events = BTreeMap::new();
 
     let after_restore = tx.losses.last_restore();
@@ -272,11 +283,12 @@ pub(super) async fn heads_and_time(
         heads.insert(namespace, log.head);
         now = columns.get("now")?;
         has_stops |= columns.get::<bool>("has_stops")?;
+        history = History::from_columns(&columns, tx.is_failover_synchronous)?;
     }
 
     // No expected event was missing, so all of them count as found.
     *tx.progress.lock() = LogProgress { found: expected, heads: last_events, appended: Vec::new() };
-    Ok(HeadsAndTime { heads, now, has_stops })
+    Ok(HeadsAndTime { heads, now, has_stops, history })
 }
 
 /// Locks some logs, and reads their last revisions and the time, in one round trip. Unless it gets
@@ -285,7 +297,7 @@ pub(super) async fn lock_and_read_heads(
     tx: &Transaction,
     namespaces: &[&str],
     lock_mode: LockMode,
-) -> Result<(BTreeMap<Namespace, i64>, Timestamp), StoreError> {
+) -> Result<HeadsAndTime, StoreError> {
     let mut sorted = namespaces.to_vec();
     sorted.sort_unstable();
     let lock_logs = match lock_mode {
@@ -300,10 +312,10 @@ pub(super) async fn lock_and_read_heads(
         heads_and_time(tx, &sorted),
     );
     let has_all_locks = locked?.len() == sorted.len();
-    let HeadsAndTime { heads, now, .. } = read?;
+    let read = read?;
     if has_all_locks {
-        Ok((heads, now))
-    } else if lock_mode == LockMode::SkipLocked && heads.len() == sorted.len() {
+        Ok(read)
+    } else if lock_mode == LockMode::SkipLocked && read.heads.len() == sorted.len() {
         Err(StoreError::Busy("the log is locked".to_owned()))
     } else {
         Err(StoreError::NoLog)

@@ -4,6 +4,9 @@ use std::fmt;
 
 use sha2::{Digest, Sha256};
 
+/// The checksum that commit 8bee3c0d recorded for its V1. V2 removes the differences.
+const EARLIER_V1_CHECKSUM: &str = "16166674398974104774";
+
 /// One version of the schema, which is applied in one transaction. Displayed as `V1__schema`.
 #[derive(Clone, Debug)]
 pub struct Migration {
@@ -43,6 +46,11 @@ impl Migration {
             })
             .collect();
         Self { version, subject: subject.to_owned(), parts }
+    }
+
+    /// Whether a database that has recorded this checksum can continue with the later migrations.
+    pub(super) fn accepts(&self, checksum: &str) -> bool {
+        checksum == self.checksum() || self.version == 1 && checksum == EARLIER_V1_CHECKSUM
     }
 
     /// The SHA-256 of all its SQL, in hex. `cat V1__schema/* | sha256sum` prints the same.

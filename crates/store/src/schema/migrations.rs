@@ -51,6 +51,12 @@ const APPLIED: &str = "\
 SELECT /* migrations() */ h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum
 FROM approval_authority.schema_history AS h";
 
+/// The problem and the remedy for a V1 that no migration continues.
+const TOO_OLD: &str = "is from a development build before 0.1.0, and only the databases of commit \
+    8bee3c0d and of 0.1.0 or newer can be upgraded. Nothing was changed, so that build still works \
+    with it. Use that build to save your records, with `approvalctl list --output json` and \
+    `approval-authority receipt`. Then start this version with an empty database";
+
 #[derive(Clone, Debug)]
 pub struct MigrationStatus {
     /// The name of its file or directory: `V1__schema`.
@@ -174,7 +180,11 @@ fn next_missing(statuses: &[MigrationStatus]) -> Result<Option<usize>, StoreErro
                 missing.get_or_insert(index);
                 continue;
             }
-            (MigrationState::Changed, _) => "differs from the file of this release",
+            (MigrationState::Changed, _) if index == 0 => TOO_OLD,
+            (MigrationState::Changed, _) => {
+                "differs from the file of this release, so an unreleased build has applied it. Run \
+                 that build's file in migrations/revert, and then migrate again"
+            }
             (MigrationState::Applied | MigrationState::Newer, Some(_)) => {
                 "was applied, but an earlier one is missing"
             }
@@ -218,7 +228,7 @@ async fn statuses(
     let mut all = Vec::new();
     for known in known {
         let state = match applied.remove(&known.version) {
-            Some((_, checksum)) if checksum == known.checksum() => MigrationState::Applied,
+            Some((_, checksum)) if known.accepts(&checksum) => MigrationState::Applied,
             Some(_) => MigrationState::Changed,
             None => MigrationState::Missing,
         };

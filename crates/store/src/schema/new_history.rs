@@ -64,6 +64,10 @@ SELECT h.begin_time, (
 FROM approval_authority.new_history AS h
 ON CONFLICT (restore_time) DO UPDATE SET budgets_released = false";
 
+/// The operator has done what the alert about a changed history asks for.
+const END_ALERT: &str = "\
+UPDATE /* end_history_alert() */ approval_authority.history SET change_time = NULL WHERE id";
+
 /// Lets the servers write again.
 const UNMARK: &str = "\
 DELETE /* end_new_history() */ FROM approval_authority.new_history";
@@ -162,11 +166,13 @@ impl Store {
 }
 
 impl NewHistory {
-    /// Removes the marker. Call it once every namespace has its new history.
+    /// Records the database's history, and removes the marker. Call it once every namespace has its new history.
     ///
     /// A dump has no statistics. Without them, the planner reads whole tables.
     pub async fn end(self) -> Result<(), StoreError> {
         self.store.unpooled().await?.batch_execute("ANALYZE").await?;
+        self.store.adopt_history(&[]).await?;
+        self.store.change_mark(END_ALERT).await?;
         self.store.change_mark(UNMARK).await
     }
 }

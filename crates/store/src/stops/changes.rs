@@ -10,6 +10,7 @@ use crate::{
     client::rows::Columns,
     log::{
         confirmed::{ExpectedEvents, missing_event},
+        history::{History, compared_history, history_columns},
         loss::{HistoryStatus, history_status},
     },
     schema::row_security::secured_tables,
@@ -28,6 +29,8 @@ SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known,
     missing_event!(),
     ", ",
     secured_tables!(),
+    ", ",
+    history_columns!(),
     "
 FROM (
     SELECT EXISTS (
@@ -35,6 +38,9 @@ FROM (
     ) AS is_known
     OFFSET 0
 ) AS k
+CROSS JOIN ",
+    compared_history!(),
+    "
 LEFT JOIN (
     SELECT c.number, c.tag FROM approval_authority.stop_changes AS c ORDER BY c.number DESC LIMIT 1
 ) AS v ON true
@@ -100,6 +106,7 @@ impl Store {
         let columns = Columns::of(&status);
         self.check_history(HistoryStatus::from_columns(&columns)?, expected.missing(&columns)?)
             .await?;
+        self.polled_history.record(History::from_columns(&columns, self.is_failover_synchronous)?);
         Ok(changes)
     }
 

@@ -76,7 +76,8 @@ impl Store {
             self.create_logs(&namespaces.iter().cloned().collect()).await?;
             let names = column(namespaces, Namespace::as_str);
             let tx = self.begin().await?;
-            let (heads, now) = log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
+            let log::HeadsAndTime { heads, now, .. } =
+                log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
             let parameters: [&(dyn ToSql + Sync); 4] =
                 [&names, &reason.as_str(), &owner.as_str(), &now];
             let mut entries = Vec::new();
@@ -128,7 +129,8 @@ impl Store {
         let names = column(stops, |stop| stop.namespace.as_str());
         let ids = column(stops, |stop| stop.id);
         let tx = self.begin().await?;
-        let (heads, time) = log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
+        let log::HeadsAndTime { heads, now: time, .. } =
+            log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
         let mut entries = Vec::new();
         for row in &tx.rows(RESUME, &[&names, &ids, &time]).await? {
             let resumed = stop(&Columns::of(row))?;

@@ -88,6 +88,12 @@ impl Store {
     ) -> Result<TreeTransaction<'a>, StoreError> {
         for _ in 0..MAX_ATTEMPTS {
             let log = self.lock_log(namespace, lock_mode).await?;
+            // A move would cancel approvals without the warning that they may have been used.
+            if let Err(failure) = self.check_history_allows_writes(log.history) {
+                log.tx.rollback().await?;
+                return Err(failure);
+            }
+
             let reads = reads::read(&log, changes).await?;
             let open: Vec<Uuid> = reads.open.values().flatten().copied().collect();
             if let Some(blocked) = locks::lock_ids(&log.tx, namespace, &open).await? {

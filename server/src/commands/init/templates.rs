@@ -84,9 +84,6 @@ file = "{TOKENS_FILE}"
 [policy]
 file = "{POLICY_FILE}"
 
-[retention]
-events = "400d"    # a yearly audit can still read the whole year
-
 [evidence]
 key_file = "{EVIDENCE_KEY_FILE}"
 

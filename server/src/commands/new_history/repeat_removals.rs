@@ -47,6 +47,10 @@ pub(super) async fn repeat_removals(
                     "{id} is not erased, because its denial is active again. After its cooldown, \
                      run `erase {id} --namespace {namespace}`."
                 ),
+                Ok(Err(NotErased::StopInForce)) => print_line!(
+                    "The stop {id} is not erased, because it is in force again. Ten minutes after \
+                     it is resumed, run `erase {id} --namespace {namespace}`."
+                ),
                 Ok(Err(NotErased::Missing | NotErased::Already)) => {}
                 Err(failure) => {
                     let Some(why) = damage(&failure) else { return Err(failure.into()) };

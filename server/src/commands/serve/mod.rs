@@ -251,7 +251,7 @@ async fn prepare(
         access,
         tls,
         limits,
-        retention: config.retention.events,
+        retention: config.retention.events(),
         stop_max_staleness: config.stop.max_staleness()?,
         reflection,
         readiness,

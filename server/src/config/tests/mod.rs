@@ -120,8 +120,8 @@ fn the_environment_overrides_the_file() {
 fn short_retention_and_zero_limits_are_rejected() {
     let days = |days: i64| SignedDuration::from_hours(24 * days);
     let kept = |text: &str| read(&format!("{MINIMAL_CONFIG}[retention]\n{text}"), &[]);
-    assert_eq!(kept("").unwrap().retention.events, days(120));
-    assert_eq!(kept("events = \"2d\"\n").unwrap().retention.events, days(2));
+    assert_eq!(kept("").unwrap().retention.events(), None);
+    assert_eq!(kept("events = \"2d\"\n").unwrap().retention.events(), Some(days(2)));
     for wrong in ["events = \"23h\"\n", "events = \"0s\"\n", "events = \"1y\"\n"] {
         assert!(kept(wrong).is_err(), "{wrong}");
     }

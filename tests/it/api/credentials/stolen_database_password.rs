@@ -71,6 +71,8 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
     "UPDATE approval_authority.workspaces SET namespace = 'another'",
     "INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) VALUES (99, '0.1.0')",
     "DELETE FROM approval_authority.new_history",
+    "UPDATE approval_authority.history SET replay_cutoff = NULL",
+    "DELETE FROM approval_authority.history",
     "INSERT INTO approval_authority.passkeys SELECT * FROM approval_authority.passkeys",
     "UPDATE approval_authority.passkeys SET credential = '{}'",
     "UPDATE approval_authority.passkeys SET invitation_hash = sha256('')",
@@ -92,6 +94,7 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
 /// Everything that the role has been granted, as the database has understood
 /// `migrations/grants.sql`.
 const GRANTED: &str = "
+    adopt_history() EXECUTE; adopt_timeline() EXECUTE;
     approvals SELECT; approvals.action INSERT; approvals.additional_reasons UPDATE; approvals.approvals_required INSERT;
     approvals.approved_ttl_ms INSERT; approvals.approvers_from INSERT; approvals.budget_excess INSERT;
     approvals.cancellation UPDATE; approvals.close_reason UPDATE; approvals.close_time UPDATE;
@@ -110,14 +113,14 @@ const GRANTED: &str = "
     approvals.state INSERT; approvals.state UPDATE; approvals.tags INSERT; approvals.verdicts UPDATE;
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;
     budget_blocks DELETE; budget_blocks INSERT; budget_blocks SELECT; budget_blocks.start_time UPDATE; budget_uses SELECT;
-    challenge_key SELECT; clock() EXECUTE;
+    challenge_key SELECT; clock() EXECUTE; current_history() EXECUTE;
     denials SELECT; endpoint_cursors INSERT; endpoint_cursors SELECT; endpoint_cursors.event_time UPDATE;
     endpoint_cursors.failures UPDATE; endpoint_cursors.retry_time UPDATE; endpoint_cursors.revision UPDATE;
     endpoint_cursors.tag UPDATE; endpoints INSERT; endpoints SELECT; endpoints.holder UPDATE;
     endpoints.lease_end UPDATE; events INSERT; events SELECT;
     first_requests DELETE; first_requests INSERT; first_requests SELECT; first_requests.preceding_run UPDATE;
     first_requests.request_hash UPDATE; first_requests.request_time UPDATE; first_requests.update_time UPDATE;
-    lifted_denials INSERT; lifted_denials SELECT; log_locks SELECT; log_locks.lockable UPDATE;
+    history SELECT; lifted_denials INSERT; lifted_denials SELECT; log_locks SELECT; log_locks.lockable UPDATE;
     log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT;
     max_future_offset() EXECUTE; new_history SELECT; new_history.id INSERT;
     open_approvals SELECT; open_approvals.wake_time UPDATE;

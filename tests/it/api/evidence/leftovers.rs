@@ -258,7 +258,12 @@ async fn cooldown_that_holds_back_retention_is_logged() {
     assert!(too_early.unwrap().is_none());
 
     database.set_clock_offset("121 days").await;
-    let lines = builder().spawn().await.logs("a denial holds back retention").await;
+    let lines = builder()
+        .settings(&[("RETENTION__EVENTS", "120d")])
+        .spawn()
+        .await
+        .logs("a denial holds back retention")
+        .await;
     assert!(lines.concat().contains(&denied), "{lines:?}");
 }
 

@@ -4,6 +4,7 @@ mod alterations;
 mod budget_uses;
 mod clock;
 mod erased_namespace;
+mod erased_stops;
 mod large_approvals;
 mod leftovers;
 mod limits;
@@ -80,7 +81,8 @@ impl SigningDeployment {
 
     async fn server_with(&self, policy: &str) -> Process {
         let dir = tempfile::tempdir().unwrap();
-        write_deployment(dir.path(), &self.database.url, CONFIG);
+        let config = format!("{CONFIG}\n[retention]\nevents = \"120d\"\n");
+        write_deployment(dir.path(), &self.database.url, &config);
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
         for name in ["evidence.key", "evidence.checkpoints"] {
             if self.file(name).exists() {

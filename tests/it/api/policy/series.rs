@@ -263,6 +263,19 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
 }
 
 #[tokio::test]
+async fn request_warns_of_a_restore_that_only_the_server_noticed() {
+    let series = Series::with("").await;
+    series.run(40).await;
+
+    let series = Series::on(series.database.restore_dump().await, "").await;
+
+    let status = series.request(41).await.series.unwrap();
+    assert!(status.last_run.is_some() && status.restore_time.is_some(), "{status:?}");
+    series.run(41).await;
+    assert_eq!(series.request(43).await.series.and_then(|status| status.restore_time), None);
+}
+
+#[tokio::test]
 async fn request_warns_of_a_restore_until_its_series_runs_again() {
     let series = Series::with("").await;
     series.run(40).await;
@@ -278,7 +291,7 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
         bob.runs(&["show", id]).await.out.split_whitespace().collect::<Vec<_>>().join(" ")
     };
     let out = shown(&series.request(41).await.id).await;
-    assert!(out.contains("A backup was restored since the last known run"), "{out}");
+    assert!(out.contains("was restored or failed over since the last known run"), "{out}");
     let mut stream = series.alice.watch(watch::from(WatchStart::Pending)).await.unwrap();
     let first = watch::next(&mut stream).await.message;
     let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
@@ -288,7 +301,7 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
     assert_eq!(series.request(43).await.series.and_then(|status| status.restore_time), None);
     // All runs of another series may have come after the backup.
     let out = shown(&held(&series.backend, deploy("web", 1)).await).await;
-    assert!(out.contains("A backup was restored at"), "{out}");
+    assert!(out.contains("The database was restored or failed over at"), "{out}");
     let outside = held(&series.backend, request("w1", "delete_workspace")).await;
     assert_eq!(series.get(&outside).await.series, None);
 }

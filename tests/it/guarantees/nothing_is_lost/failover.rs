@@ -36,7 +36,7 @@ pub const CANCEL: &str =
     "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
 fn server_on(cluster: &Cluster) -> ServerBuilder {
-    ServerBuilder::new(&service_url(cluster, "approvals"))
+    ServerBuilder::new(&service_url(cluster, "approvals")).synchronous_failover()
 }
 
 /// Starts a call that must fail, because the standby doesn't confirm it before its deadline.
@@ -278,6 +278,7 @@ async fn cursors_move_to_the_new_primary_and_are_unavailable_on_the_replaced_one
     // The new primary delivers that notification, and the next one.
     let (replaced, promoted) = pair.promote().await;
     receiver.answers(StatusCode::OK, None);
+    Database::of(&promoted, "approvals").store().adopt_timeline().await.unwrap();
     let server = endpoint.server(&service_url(&promoted, "approvals")).await;
     server.caller("backend").await.require_pending(delete_workspace("w2")).await;
     for workspace in ["w1", "w2"] {

@@ -12,11 +12,14 @@ use tonic::Code;
 
 use crate::{
     database::Database,
+    documents::recipe,
     fixture::Fixture,
     guarantees::support::{COUNT_APPROVALS, COUNT_EVENTS},
     harness::{Caller, assert_error},
+    metrics::until_page,
     requests::delete_workspace,
-    server::{RETENTION, ServerBuilder},
+    samples::budgets::refund,
+    server::{RETENTION, ServerBuilder, policy_text},
     service::{Service, call},
     watch::{after, from, next},
 };
@@ -198,6 +201,33 @@ async fn server_prunes_old_events_and_their_cursors_expire() {
     // The log now begins where it ended, so a subscriber that had seen everything can resume.
     assert_eq!(first_cursor(&alice, from(WatchStart::Oldest)).await, cursor_after);
     assert_eq!(first_cursor(&alice, after(&cursor_after)).await, cursor_after);
+}
+
+#[tokio::test]
+async fn nothing_is_deleted_without_retention_except_old_request_counts() {
+    let policy = policy_text() + &recipe("Budgets");
+    let Fixture { database, server, backend, alice, .. } = Fixture::with_policy(&policy).await;
+    backend.obtain_approval(&alice, delete_workspace("w1")).await;
+    backend.require_approved(delete_workspace("w1")).await;
+    backend.require_not_gated(refund("w1", 5.0)).await;
+    server.drain().await;
+    let count_request = "INSERT INTO approval_authority.request_groups
+        VALUES ('default', 'shop', sha256(''), 'ALLOWED', NULL, '', '', '', '', '[[], []]', 1, now(), now())";
+    database.execute(count_request).await;
+
+    database.set_clock_offset("10 years").await;
+    let mut server = ServerBuilder::new(&database.url).spawn().await;
+    let last_run =
+        "approval_authority_background_job_last_run_timestamp_seconds{task=\"retention\"}";
+    until_page(server.admin().await, |page| page[last_run] > 0.0).await;
+
+    for (table, rows) in
+        [("approvals", 1), ("events", 4), ("budget_uses", 1), ("request_groups", 0)]
+    {
+        let count =
+            format!("SELECT count(*) FROM approval_authority.{table} WHERE namespace <> '*'");
+        assert_eq!(database.count(&count).await, rows, "{table}");
+    }
 }
 
 /// The namespace `large` gets 50,001 expired events, and `small` gets one.

@@ -1,5 +1,6 @@
 //! Once: one approval allows one operation, despite crashes, races and retries.
 
+mod changed_history;
 mod identical_calls;
 mod locked_rows;
 mod lost_responses;

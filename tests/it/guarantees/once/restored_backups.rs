@@ -78,7 +78,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert_eq!(alice.state(&approved_id).await, ApprovalState::Cancelled);
     assert_eq!(alice.state(&pending_id).await, ApprovalState::Cancelled);
     let shown = Person::of("alice", server.address).runs(&["show", &pending_id]).await;
-    assert!(shown.out.contains("the database was restored from a backup"), "{shown:?}");
+    assert!(shown.out.contains("the database was restored or failed over"), "{shown:?}");
 }
 
 #[tokio::test]

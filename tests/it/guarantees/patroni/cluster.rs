@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     process::{Child, Command},
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -32,6 +33,7 @@ const SERVICE: &str = "service";
 pub struct Cluster {
     nodes: Vec<Node>,
     http: reqwest::Client,
+    is_synchronous: AtomicBool,
     /// etcd exits when the process namespace ends.
     _etcd: Child,
 }
@@ -50,7 +52,7 @@ impl Cluster {
         });
         let nodes = nodes.collect();
         let http = reqwest::Client::builder().timeout(Duration::from_secs(2)).build();
-        let cluster = Self { nodes, http: http.unwrap(), _etcd: etcd };
+        let cluster = Self { nodes, http: http.unwrap(), is_synchronous: true.into(), _etcd: etcd };
         cluster.until_healthy().await;
         cluster
     }
@@ -76,9 +78,10 @@ impl Cluster {
 
     /// Waits until all nodes agree on a primary that both others follow. Returns it.
     pub async fn until_healthy(&self) -> &Node {
+        let is_synchronous = self.is_synchronous.load(Ordering::Relaxed);
         self.until("a cluster without faults", async || {
             let views = join_all(self.nodes.iter().map(|node| self.members(node))).await;
-            let primaries = views.iter().map(|members| primary(members.as_ref()?));
+            let primaries = views.iter().map(|members| primary(members.as_ref()?, is_synchronous));
             let primaries: Option<Vec<_>> = primaries.collect();
             let (first, others) = primaries.as_ref()?.split_first()?;
             let node = self.nodes.iter().find(|node| node.name == *first);
@@ -110,6 +113,17 @@ impl Cluster {
         assert_eq!(answer.status(), StatusCode::OK, "{:?}", answer.text().await);
     }
 
+    /// Switches to PostgreSQL's default, and lets Patroni promote a standby however far it lags.
+    pub async fn make_asynchronous(&self) {
+        let url = format!("http://{}:8008/config", self.until_healthy().await.address);
+        let body = r#"{"synchronous_mode": false, "synchronous_mode_strict": false, "maximum_lag_on_failover": 1073741824}"#;
+        let answer = self.http.patch(url).body(body).send().await.unwrap();
+        assert_eq!(answer.status(), StatusCode::OK, "{:?}", answer.text().await);
+
+        self.is_synchronous.store(false, Ordering::Relaxed);
+        self.until_healthy().await;
+    }
+
     pub fn others(&self, than: &Node) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |node| node.name != than.name)
     }
@@ -132,10 +146,12 @@ impl Cluster {
     }
 }
 
-/// The name of the primary, if both others follow it and one does so synchronously.
-fn primary(members: &[Value]) -> Option<String> {
+/// The name of the primary, if both others follow it. In a synchronous cluster, one must do so
+/// synchronously.
+fn primary(members: &[Value], is_synchronous: bool) -> Option<String> {
     let with = |key: &str, value: &str| members.iter().filter(|it| it[key] == value).count();
-    let whole = with("state", "streaming") == 2 && with("role", "sync_standby") == 1;
+    let whole = with("state", "streaming") == 2
+        && with("role", "sync_standby") == usize::from(is_synchronous);
     let leader = members.iter().find(|it| it["role"] == "leader" && it["state"] == "running")?;
     leader["name"].as_str().filter(|_| whole).map(str::to_owned)
 }

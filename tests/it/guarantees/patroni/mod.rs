@@ -1,6 +1,7 @@
 //! Failovers of a PostgreSQL cluster that Patroni manages, while clients and subscribers are at
 //! work. `make failover` runs them.
 
+mod asynchronous;
 mod cluster;
 mod fault;
 mod node;

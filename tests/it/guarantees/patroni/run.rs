@@ -1,5 +1,5 @@
 //! The run: rounds of failovers, until its time is over. Each round has a database of its own and
-//! every kind of fault once.
+//! every kind of fault once. Then the cluster becomes asynchronous, and fails over again.
 
 use std::time::{Duration, Instant};
 
@@ -7,6 +7,7 @@ use fastrand::Rng;
 use tokio::sync::watch;
 
 use super::{
+    asynchronous::fail_over_asynchronously,
     cluster::Cluster,
     fault::Fault,
     summary::{Summary, pause},
@@ -49,6 +50,8 @@ async fn failovers_lose_nothing_and_allow_nothing_twice() {
 
     assert!(summary.violations.is_empty(), "the history breaks the promises");
     assert!(summary.cancelled > 0, "no COMMIT was cancelled, so that fault tested nothing");
+
+    assert_eq!(fail_over_asynchronously(&cluster).await, [""; 0]);
 }
 
 async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Summary) {
@@ -57,8 +60,8 @@ async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Su
     let url = cluster.deploy(&database).await;
     let policy = format!("{POLICY}{BINDINGS}");
     let servers = [
-        ServerBuilder::new(&url).policy(&policy).spawn().await,
-        ServerBuilder::new(&url).policy(&policy).spawn().await,
+        ServerBuilder::new(&url).policy(&policy).synchronous_failover().spawn().await,
+        ServerBuilder::new(&url).policy(&policy).synchronous_failover().spawn().await,
     ];
     let addresses = servers.iter().map(|server| watch::channel(Some(server.address)).1);
     let addresses: Vec<_> = addresses.collect();

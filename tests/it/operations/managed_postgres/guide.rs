@@ -77,7 +77,7 @@ async fn logins_are_rotated_without_a_restart() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn logical_replication_keeps_approvals_and_cursors() {
+async fn logical_replication_keeps_records_and_cursors_but_no_open_request() {
     let old = new_cluster().await;
     let new = new_cluster().await;
     let [_, copy, switch] = &blocks("Upgrade to a new major version")[..] else {
@@ -111,7 +111,7 @@ async fn logical_replication_keeps_approvals_and_cursors() {
     let server = ServerBuilder::new(&new.url_as("approvals_server", "approvals")).spawn().await;
     let backend = server.caller("backend").await;
     assert_eq!(backend.require("used", "delete_workspace").await.outcome(), Outcome::Pending);
-    assert_eq!(backend.require("unused", "delete_workspace").await.outcome(), Outcome::Approved);
+    assert_eq!(backend.require("unused", "delete_workspace").await.outcome(), Outcome::Pending);
     let resume = WatchApprovalsRequest { after_cursor, ..Default::default() };
     watch::events(&server.caller("alice").await, resume, 3).await;
 }

@@ -32,8 +32,8 @@ fn either(pair: &Pair) -> String {
 async fn without_a_primary_all_operations_are_held_until_the_standby_takes_over() {
     let pair = Pair::start().await;
     let url = either(&pair);
-    let (one, two) =
-        tokio::join!(ServerBuilder::new(&url).spawn(), ServerBuilder::new(&url).spawn());
+    let spawn = || ServerBuilder::new(&url).synchronous_failover().spawn();
+    let (one, two) = tokio::join!(spawn(), spawn());
     let mut servers = vec![one, two];
     let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
     let admin = servers[0].admin().await;

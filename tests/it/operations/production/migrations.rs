@@ -30,7 +30,7 @@ SELECT coalesce(string_agg(line, E'\\n' ORDER BY line), '') FROM (
 ) AS shape (line)
 WHERE line NOT LIKE '%schema_history%'";
 
-pub(super) async fn shape(database: &Database) -> String {
+pub async fn shape(database: &Database) -> String {
     database.connect().await.query_one(DESCRIBE_SCHEMA, &[]).await.unwrap().get(0)
 }
 
@@ -203,8 +203,7 @@ async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     cluster.stop();
 }
 
-/// All migrations after V1, reverted and applied again under an approval. There are none before the
-/// first release.
+/// All migrations after V1, reverted and applied again under an approval.
 #[tokio::test]
 async fn later_migrations_keep_the_approvals() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;

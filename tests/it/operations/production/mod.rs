@@ -7,7 +7,7 @@ mod frozen_sessions;
 mod full_notification_queue;
 mod helm_chart;
 mod load;
-mod migrations;
+pub mod migrations;
 mod poolers;
 mod processes;
 mod restarts;

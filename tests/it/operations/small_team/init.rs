@@ -44,7 +44,7 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
     }
 
     assert!(output.out.contains("  https://ntfy.example.com/approvals-"), "{output:?}");
-    assert!(installation.read("approval-authority.toml").contains("events = \"400d\""));
+    assert!(!installation.read("approval-authority.toml").contains("retention"));
 
     let checked =
         installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;

@@ -157,7 +157,10 @@ async fn a_round_does_not_count_if_one_log_failed() {
     };
 
     may("REVOKE", "FROM").await;
-    let mut process = ServerBuilder::new(&service.database.url).spawn().await;
+    let mut process = ServerBuilder::new(&service.database.url)
+        .settings(&[("RETENTION__EVENTS", "120d")])
+        .spawn()
+        .await;
     let admin = process.admin().await;
     process.logs("cannot delete all old data yet").await;
     assert_eq!(last_run(&numbers(admin).await, "retention"), 0.0);

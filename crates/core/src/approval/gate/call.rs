@@ -145,7 +145,7 @@ pub struct RequireInputs {
     pub is_workspace_deleted: bool,
     /// A call that was allowed at or before this time cannot be replayed. It is the time when the
     /// workspace was last registered again after a deletion, or the start of a stop that covered
-    /// the workspace before the workspace moved.
+    /// the workspace before the workspace moved, or the end of the database's earlier history.
     pub replay_cutoff: Option<Timestamp>,
     /// The stops that cover one of [`Operation::workspaces`], including resumed ones if
     /// `consumed_with_key` predates them.

@@ -59,7 +59,7 @@ impl Status {
         }
 
         if summary.cancellation.iter().any(|it| it.cause() == CancellationCause::Restore) {
-            status.explanation += ". The operation may have run after that backup";
+            status.explanation += ". The operation may have run before that";
         } else if display::was_stopped(summary) {
             status.explanation = "An emergency stop cancelled it before it was used".to_owned();
         } else if summary.state() == ApprovalState::Revoked {
