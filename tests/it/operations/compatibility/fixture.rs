@@ -1,4 +1,5 @@
-//! The recorded installations in `tests/fixtures`, one for each minor release.
+//! The recorded installations in `tests/fixtures`, one for each minor release, and one for commit
+//! 8bee3c0d.
 
 use std::{
     fs,
@@ -25,7 +26,8 @@ impl Fixture {
     pub fn all() -> impl Iterator<Item = Self> {
         let entries = fs::read_dir(root().join("tests/fixtures")).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        paths.filter(|path| path.is_dir()).inspect(|path| println!("{}", path.display())).map(Self)
+        let releases = paths.filter(|path| path.join("database.sql").exists());
+        releases.inspect(|path| println!("{}", path.display())).map(Self)
     }
 
     pub fn read(&self, name: &str) -> String {
@@ -37,17 +39,21 @@ impl Fixture {
         serde_json::from_str(&self.read("approvals.json")).unwrap()
     }
 
-    /// Loads the dump, and sets the database's clock to a minute after the last event. So nothing
-    /// expires, and retention deletes nothing, however old the fixture is.
+    /// Loads the dump, as if the database had never left its cluster, and [rewinds its
+    /// clock](rewind_clock).
     pub async fn load(&self) -> Database {
+        let database = self.load_dump().await;
+        keep_history(&database).await;
+        rewind_clock(&database).await;
+        database
+    }
+
+    pub async fn load_dump(&self) -> Database {
         let database = Database::empty().await;
         let mut psql = Command::new(installation().bin().join("psql"));
         psql.args(["--no-psqlrc", "--single-transaction", "--set=ON_ERROR_STOP=1", "--file"]);
         psql.arg(self.0.join("database.sql")).arg(&database.owner_url);
         assert_success(&run(psql).await);
-        let offset = "SELECT extract(epoch FROM max(event_time) - clock_timestamp())::bigint + 60
-            FROM approval_authority.events";
-        database.set_clock_offset(&format!("{} seconds", database.count(offset).await)).await;
         database
     }
 
@@ -75,6 +81,25 @@ impl Fixture {
         assert_success(&run_in(dir.path(), &["migrate"]).await);
         Upgraded { server: Process::of(dir).await }
     }
+}
+
+/// Sets the database's clock to a minute after the last event. So nothing expires, and retention
+/// deletes nothing, however old the fixture is.
+pub async fn rewind_clock(database: &Database) {
+    let offset = "SELECT extract(epoch FROM max(event_time) - clock_timestamp())::bigint + 60
+        FROM approval_authority.events";
+    database.set_clock_offset(&format!("{} seconds", database.count(offset).await)).await;
+}
+
+/// A fixture travels as a dump, but stands for a database that is upgraded in place.
+pub async fn keep_history(database: &Database) {
+    let update = "DO $$ BEGIN
+        IF to_regclass('approval_authority.history') IS NOT NULL THEN
+            UPDATE approval_authority.history SET (system_identifier, events_oid, timeline) =
+                (SELECT * FROM approval_authority.current_history());
+        END IF;
+    END $$";
+    database.execute(update).await;
 }
 
 /// This version's server on the database and the files of a fixture.

@@ -3,7 +3,9 @@
 //!
 //! If a test here fails, fix the code. The fixtures of a release never change.
 
+mod directories;
 mod fixture;
+mod releases;
 
 use std::{fs, process::Stdio, time::Duration};
 
