@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use approval_api::escape::is_mark;
+use approval_api::escape::{Sentence, is_mark};
 use approval_display::scan::{find_matches, normalise};
 
 use super::tree::{LineMatch, ValueLine};
@@ -107,6 +107,8 @@ impl Match<'_> {
     fn ranges_in(&self, text: &str) -> Vec<Range<usize>> {
         let text = text.to_ascii_lowercase();
         let Self { pattern, words, continues, .. } = self;
+        // A match can span colour codes, which are shown escaped.
+        let words = Sentence(words).to_string();
         let ranges = text.match_indices(words.as_str()).map(|(at, _)| at..at + words.len());
         if *continues {
             return ranges.last().into_iter().collect();

@@ -3,7 +3,7 @@
 //! The scanned text has the words of a request's page, in the same order. "Select all" relies on
 //! that, so a fuzz test of the layout checks that the scan finds whatever the page marks.
 
-use std::{iter, ops::Range};
+use std::ops::Range;
 
 use approval_api::{
     digest::Context,
@@ -12,7 +12,10 @@ use approval_api::{
     proto::{ActionPolicy, Highlight},
 };
 
+use self::colour_codes::{ESCAPE, find_in_both_readings};
 use crate::context::{self, MAX_PATH_BYTES, field_name};
+
+mod colour_codes;
 
 /// The rule's `highlight` strings that occur in a context, in the policy's order.
 pub fn highlights(context: &Context, rule: &ActionPolicy) -> Vec<Highlight> {
@@ -42,30 +45,44 @@ pub fn searchable_text(context: &Context, rule: &ActionPolicy) -> String {
     Words::new(context, &rule).rows
 }
 
-/// Folds case, drops invisible characters, and turns each run of white space into one space.
+/// Folds case, drops invisible characters, and turns each run of white space into one space. It
+/// keeps the escape characters that begin colour codes, so search it with [`find_matches`].
 pub fn normalise(text: &str) -> String {
     let mut normal = String::with_capacity(text.len());
     push_normalised(&mut normal, text);
     normal
 }
 
-/// The bytes of `text` that match a pattern. Both must be [normalised](normalise). The ranges
-/// exclude the spaces around the pattern, which two matches may share.
-pub fn find_matches(text: &str, pattern: &str) -> impl Iterator<Item = Range<usize>> {
+/// The bytes of `text` that match a pattern, with or without the text's colour codes. Both must be
+/// [normalised](normalise). The ranges exclude the spaces around the pattern, which two matches may
+/// share.
+pub fn find_matches(text: &str, pattern: &str) -> Vec<Range<usize>> {
+    let pattern = pattern.replace(ESCAPE, "");
+    if text.contains(ESCAPE) {
+        find_in_both_readings(text, |reading| find_exactly(reading, &pattern))
+    } else {
+        find_exactly(text, &pattern)
+    }
+}
+
+fn find_exactly(text: &str, pattern: &str) -> Vec<Range<usize>> {
     let words = pattern.trim();
+    if words.is_empty() {
+        return Vec::new();
+    }
+
+    let mut matches = Vec::new();
     let mut end = 0;
-    iter::from_fn(move || {
-        if words.is_empty() {
-            return None;
-        }
-        let start = end + text[end..].find(pattern)? + usize::from(pattern.starts_with(' '));
+    while let Some(offset) = text[end..].find(pattern) {
+        let start = end + offset + usize::from(pattern.starts_with(' '));
         end = start + words.len();
-        Some(start..end)
-    })
+        matches.push(start..end);
+    }
+    matches
 }
 
 fn count(text: &str, pattern: &str) -> i32 {
-    find_matches(text, pattern).count().try_into().unwrap_or(i32::MAX)
+    find_matches(text, pattern).len().try_into().unwrap_or(i32::MAX)
 }
 
 /// The normalised words of a context. Each word has a space on both sides.
@@ -158,7 +175,7 @@ fn push_space(normal: &mut String) {
 
 fn push_normalised(normal: &mut String, text: &str) {
     for c in text.chars() {
-        if c.is_ascii_graphic() {
+        if c.is_ascii_graphic() || c == ESCAPE {
             normal.push(c.to_ascii_lowercase());
         } else if c.is_whitespace() {
             push_space(normal);

@@ -251,6 +251,14 @@ mod tests {
     }
 
     #[test]
+    fn highlight_across_a_colour_code_is_marked_with_the_escaped_code() {
+        let found = groups("a\nDELETE \u{1b}[1mFROM users\nb");
+
+        let [Excerpt { text, marks, .. }] = &found[0].excerpts[..] else { panic!("{found:?}") };
+        assert_eq!(&text[marks[0].clone()], r"DELETE \u{1b}[1mFROM");
+    }
+
+    #[test]
     fn five_highlights_are_quoted_and_more_are_grouped_by_pattern() {
         let harmless = "ALTER TABLE a ALTER b DROP NOT NULL;\n";
         let few = groups(&format!("{}DROP TABLE a;", harmless.repeat(4)));
