@@ -8,6 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, mem,
     sync::{Arc, LazyLock},
+    thread,
 };
 
 use approval_api::names::WorkspaceId;
@@ -31,6 +32,9 @@ const RULES_VARIABLE: &str = "rules";
 
 /// The name of [`reject_nan`] in an expression. No condition can spell it.
 const REJECT_NAN: &str = "@reject_nan";
+
+/// The parser refuses more than 96 levels. A debug build needs about 200 KiB of stack for each.
+const PARSER_STACK_BYTES: usize = 64 * 1024 * 1024;
 
 /// The type of a context field that conditions read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -85,6 +89,27 @@ fn matching_rules<'a>(
     Some(ids)
 }
 
+/// Parses an expression on a thread whose stack is large enough to reach the parser's limit.
+fn parse_cel(text: &str) -> Result<IdedExpr, String> {
+    let parse = || {
+        CEL.parser().parse(text).map_err(|why| {
+            if why.errors.iter().any(|error| error.msg.contains("Recursion limit")) {
+                return "is nested too deeply: the limit is 96 levels".to_owned();
+            }
+            // The parser's own message can quote the input.
+            let column = why.errors.first().map_or(0, |error| error.pos.1);
+            format!("is not valid CEL: see character {column}")
+        })
+    };
+
+    thread::scope(|scope| {
+        let parser =
+            thread::Builder::new().stack_size(PARSER_STACK_BYTES).spawn_scoped(scope, parse);
+        let parser = parser.map_err(|error| format!("cannot be parsed: {error}"))?;
+        parser.join().unwrap_or_else(|_| Err("is not valid CEL".to_owned()))
+    })
+}
+
 /// A checked condition.
 #[derive(Clone)]
 pub struct Condition {
@@ -123,16 +148,11 @@ impl Condition {
         fields: &FieldTypes,
         rules: &Arc<RuleSet>,
     ) -> Result<Self, String> {
-        let program = CEL.compile(text).map_err(|why| {
-            // The parser's own message can quote the input.
-            let column = why.errors.first().map_or(0, |error| error.pos.1);
-            format!("is not valid CEL: see character {column}")
-        })?;
+        let expression = parse_cel(text)?;
         let Reads { context, placement, shell_rules } =
-            type_check::check(program.expression(), fields, rules)?;
+            type_check::check(&expression, fields, rules)?;
 
         let rules = shell_rules.then(|| rules.clone());
-        let expression = program.expression().clone();
         let mut guarded = expression.clone();
         guard_arithmetic(&mut guarded);
 
@@ -384,6 +404,19 @@ mod tests {
         ] {
             let refused = Condition::parse(condition, &fields()).expect_err(condition);
             assert!(refused.contains(why), "{condition}: {refused}");
+        }
+    }
+
+    #[test]
+    fn deep_nesting_is_refused_instead_of_overflowing_the_stack() {
+        let nested =
+            |levels| format!("{}context.amount > 1.0{}", "(".repeat(levels), ")".repeat(levels));
+        Condition::parse(&nested(90), &fields()).unwrap();
+
+        let long_sum = format!("context.amount{} > 1.0", " + 1.0".repeat(200));
+        for condition in [nested(100), nested(10_000), long_sum] {
+            let refused = Condition::parse(&condition, &fields()).unwrap_err();
+            assert!(refused.contains("nested too deeply"), "{refused}");
         }
     }
 }
