@@ -285,6 +285,10 @@ impl TryFrom<String> for Title {
     type Error = InvalidValue;
 
     fn try_from(text: String) -> Result<Self, InvalidValue> {
+        // Keyboards add these to emoji such as ⚠. They only choose a style, and terminals and chats
+        // would get them as escapes.
+        let text = text.replace(['\u{fe0e}', '\u{fe0f}'], "");
+
         if text.trim().is_empty() || text.chars().count() > MAX_TITLE_CHARS {
             return Err(format!("a title must have 1 to {MAX_TITLE_CHARS} characters").into());
         }
