@@ -67,11 +67,33 @@ pub(super) struct ReceiverUrl {
     pub(super) url: Url,
 }
 
+/// Parses a receiver's URL. The errors do not include it, because it may contain a password.
+///
+/// A `/`, `?` or `#` in a password ends the host early. The user or a part of the password would
+/// then be looked up as a host, and get the rest. But paths can have an `@` too, as at Teams.
+pub(crate) fn parse_url(text: &str) -> Result<Url> {
+    const ENCODE: &str = "percent-encode special characters in the password, such as %2F for /";
+
+    let url = match Url::parse(text) {
+        Ok(url) => url,
+        Err(_) if text.contains('@') => bail!("does not contain a URL; {ENCODE}"),
+        Err(error) => return Err(error).context("does not contain a URL"),
+    };
+
+    let rest = [Some(url.path()), url.query(), url.fragment()];
+    let is_bare_name = url.domain().is_some_and(|name| !name.contains('.') && name != "localhost");
+    let may_have_login =
+        url.password().is_some() || is_bare_name || url.scheme().starts_with("smtp");
+    if may_have_login && rest.into_iter().flatten().any(|part| part.contains('@')) {
+        bail!("has an @ after the host; {ENCODE}");
+    }
+    Ok(url)
+}
+
 impl ReceiverUrl {
     /// Reads a URL: `https`, or `http` on this machine.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        // The errors do not include the URL.
-        let url = Url::parse(text).context("does not contain a URL")?;
+        let url = parse_url(text)?;
         if !is_secure_url(&url) {
             bail!("must contain an https URL, or the messages could be read in transit");
         }

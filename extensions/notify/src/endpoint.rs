@@ -6,6 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use approval_api::{
     names::{Namespace, WorkspaceId},
     selector::Selector,
+    text_file,
 };
 use approval_core::approval::{
     Entry, EntryKind, Event, EventKind,
@@ -279,7 +280,7 @@ fn webhook(config: &NotifyConfig, url: &str) -> Result<Webhook> {
 }
 
 pub(super) fn read(file: &Path, key: &str) -> Result<String> {
-    std::fs::read_to_string(file).map_err(|error| anyhow!("{key} cannot be read: {error}"))
+    text_file::read(file).map_err(|error| anyhow!("{key} cannot be read: {error}"))
 }
 
 #[cfg(test)]

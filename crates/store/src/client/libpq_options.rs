@@ -7,6 +7,9 @@ use tokio_postgres::Config;
 pub(super) enum ParseError {
     /// The value of `sslmode` or `sslrootcert` cannot be decoded.
     MalformedValue,
+    /// An `@` is not where the login ends, so the driver would take a part of the password for the
+    /// host or the database.
+    MisplacedAt,
     Driver(tokio_postgres::Error),
 }
 
@@ -25,6 +28,10 @@ struct Setting<'a> {
 pub(super) fn parse(text: &str) -> Result<(Config, Option<String>), ParseError> {
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
     let (address, settings) = if is_url { split_url(text) } else { ("", split_list(text)) };
+    if has_misplaced_at(address) {
+        return Err(ParseError::MisplacedAt);
+    }
+
     let mut root_certificate = None;
     let mut known = Vec::new();
     for Setting { text, key, value } in settings {
@@ -38,6 +45,13 @@ pub(super) fn parse(text: &str) -> Result<(Config, Option<String>), ParseError> 
     let known = known.join(if is_url { "&" } else { " " });
     let config = format!("{address}{known}").parse().map_err(ParseError::Driver)?;
     Ok((config, root_certificate.filter(|file| !file.is_empty())))
+}
+
+/// The driver ends the login at the first `@`, even if that is in a password or in an option.
+fn has_misplaced_at(address: &str) -> bool {
+    address.split_once('@').is_some_and(|(login, rest)| {
+        rest.contains('@') || login.contains("?password=") || login.contains("&password=")
+    })
 }
 
 /// Returns everything up to and including the `?`, and the settings. A password can contain a `?`.

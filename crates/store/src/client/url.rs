@@ -20,6 +20,9 @@ use super::libpq_options::{self, ParseError};
 /// The value of `sslrootcert` that stands for the system's CAs.
 const SYSTEM_ROOTS: &str = "system";
 
+/// The remedy for the usual cause of a malformed URL.
+const ENCODE: &str = "percent-encode special characters in the password, such as %40 for @";
+
 #[derive(Debug)]
 pub(crate) struct Url {
     pub(crate) config: Config,
@@ -152,13 +155,14 @@ fn describe_parse_error(error: &ParseError) -> String {
     let cause = match error {
         ParseError::Driver(error) => error.source().map(ToString::to_string).unwrap_or_default(),
         ParseError::MalformedValue => String::new(),
+        ParseError::MisplacedAt => return format!("has an @ that doesn't end its login; {ENCODE}"),
     };
     if cause == "invalid value for option `sslmode`" {
         "must have sslmode=verify-full, require, prefer or disable; certificates are always verified".to_owned()
     } else if cause.starts_with("invalid value for option") {
         format!("is not a database URL: {cause}")
     } else {
-        "is not a database URL, or has an unknown option".to_owned()
+        format!("is not a database URL, or has an unknown option; {ENCODE}")
     }
 }
 
@@ -279,6 +283,24 @@ mod tests {
             let config = crate::StoreConfig { notify_url, ..crate::StoreConfig::new(url, 8) };
             assert!(!format!("{config:?}{read:?}").contains("s3cret"), "{config:?} {read:?}");
         }
+    }
+
+    #[test]
+    fn no_part_of_a_password_becomes_a_host_or_a_database() {
+        for url in [
+            "postgres://u:a@s3cret@h/d",
+            "postgres://u:a@s3cret@h:5432/d?hostaddr=127.0.0.1",
+            "postgres://u:a@s3cret/s3cret@h/d",
+            "postgres://u:a@s3cret,b@h/d",
+            "postgres://u:a@s3cret?b@h/d",
+            "postgres://h/d?user=u&password=a@s3cret",
+        ] {
+            let refused = parse(url, None).expect_err(url);
+            assert!(refused.contains("percent-encode") && !refused.contains("s3cret"), "{refused}");
+        }
+
+        let encoded = parse("postgres://u:a%40b@h/d", None).unwrap();
+        assert_eq!(encoded.config.get_password(), Some(&b"a@b"[..]));
     }
 
     #[test]

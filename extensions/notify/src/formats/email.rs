@@ -16,14 +16,13 @@ use lettre::{
     transport::smtp::{self, extension::ClientId},
 };
 use prometheus::IntCounter;
-use reqwest::Url;
 use tokio::time::timeout;
 
 use super::{
     escape::escape_and_truncate,
     message::{Message, Section, Style},
 };
-use crate::delivery::{SEND_TIMEOUT, SendError};
+use crate::delivery::{SEND_TIMEOUT, SendError, parse_url};
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
 /// slow server would get the message repeatedly.
@@ -73,7 +72,7 @@ impl Mailer {
         allow_plaintext: bool,
     ) -> Result<Self> {
         // The errors do not include the URL, which contains a password.
-        let Ok(parsed) = Url::parse(url) else { bail!("does not contain a URL") };
+        let parsed = parse_url(url)?;
         let has_tls = parsed.scheme() == "smtps" || parsed.query() == Some("tls=required");
         if !has_tls && !is_loopback(&parsed) && !allow_plaintext {
             bail!(

@@ -147,6 +147,10 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
             "url_file: must contain a URL that ends with a topic",
         ),
         ("webhook", "s3cret", "", "url_file: does not contain a URL"),
+        ("email", "smtps://u:a/s3cret@127.0.0.1:1", addresses, "percent-encode"),
+        ("email", "smtps://u:12/s3cret@127.0.0.1:1", addresses, "percent-encode"),
+        ("email", "smtps://u:a@s3cret#b@127.0.0.1:1", addresses, "percent-encode"),
+        ("ntfy", "https://u:a@s3cret.b/c@127.0.0.1:1/topic", "", "percent-encode"),
         (
             "email",
             "smtp://u:s3cret@mail.example.com",
