@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
@@ -52,7 +53,7 @@ func (c *Config) hasTLS() bool {
 func (c *Config) loadTLS() (*tls.Config, error) {
 	loaded := cmp.Or(c.TLS, &tls.Config{}).Clone()
 	if c.CAFile != "" {
-		pem, err := os.ReadFile(c.CAFile)
+		pem, err := readPEM(c.CAFile)
 		if err != nil {
 			return nil, fmt.Errorf("CAFile: %w", err)
 		}
@@ -62,11 +63,30 @@ func (c *Config) loadTLS() (*tls.Config, error) {
 		}
 	}
 	if c.CertificateFile != "" {
-		pair, err := tls.LoadX509KeyPair(c.CertificateFile, c.KeyFile)
+		pair, err := readKeyPair(c.CertificateFile, c.KeyFile)
 		if err != nil {
 			return nil, fmt.Errorf("%s and %s: %w", c.CertificateFile, c.KeyFile, err)
 		}
 		loaded.Certificates, loaded.GetClientCertificate = []tls.Certificate{pair}, nil
 	}
 	return loaded, nil
+}
+
+// readPEM puts each section at the start of a line, because encoding/pem skips any other.
+func readPEM(path string) ([]byte, error) {
+	content, err := os.ReadFile(path)
+	sections := strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
+	return []byte(sections.Replace(string(content))), err
+}
+
+func readKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
+	certificate, err := readPEM(certificateFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readPEM(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
 }

@@ -74,7 +74,7 @@ func readToken(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	token := strings.TrimSpace(string(text))
+	token := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
 	if !isToken(token) {
 		return "", fmt.Errorf("%s does not contain a token", path)
 	}

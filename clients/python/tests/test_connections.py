@@ -51,6 +51,16 @@ def test_gates_start_with_different_servers(run):
     assert any(reason() != first for _ in range(40))
 
 
+def test_token_and_certificates_may_have_a_byte_order_mark(run, tmp_path):
+    secure, ca_file, token_file = run["secure"], tmp_path / "ca.pem", tmp_path / "token"
+    ca_file.write_text(secure["ca_certificates"], encoding="utf-8-sig")
+    token_file.write_text(run["tokens"]["backend"] + "\r\n", encoding="utf-8-sig")
+
+    tls = Tls(ca_file=ca_file, server_name=secure["name"])
+    with closing(Gate(secure["url"], token_file, tls=tls, deadline=60)) as gate:
+        assert gate.get_status().principal == "tokens:backend"
+
+
 def test_channel_with_old_certificates_is_closed_after_its_calls(run, tmp_path, monkeypatch):
     secure, ca_file = run["secure"], tmp_path / "ca.pem"
     ca_file.write_text(secure["ca_certificates"])

@@ -43,7 +43,7 @@ function load(options: ConnectionOptions, files: TlsFiles): ConnectionOptions {
   if (files.ca !== undefined) loaded.ca = readCertificates(files.ca);
   if (files.cert !== undefined && files.key !== undefined) {
     const cert = readCertificates(files.cert);
-    const key = readFileSync(files.key);
+    const key = readPem(files.key);
     if (!isPair(cert, key, options.passphrase)) {
       throw new TypeError(`${files.cert} and ${files.key}: not a matching pair in PEM`);
     }
@@ -52,8 +52,14 @@ function load(options: ConnectionOptions, files: TlsFiles): ConnectionOptions {
   return loaded;
 }
 
+/** Puts each section at the start of a line, because parsers skip any other. */
+function readPem(file: string): Buffer {
+  const pem = readFileSync(file, "utf8").replaceAll("\ufeff", "\n");
+  return Buffer.from(pem.replaceAll("----------BEGIN", "-----\n-----BEGIN"));
+}
+
 function readCertificates(file: string): Buffer {
-  const pem = readFileSync(file);
+  const pem = readPem(file);
   try {
     // Node.js would accept any text as `ca`, and then trust nobody.
     new X509Certificate(pem);

@@ -2,6 +2,9 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { ApprovalState, Eligibility, Gate, NOBODY, ROOT } from "approval-client";
@@ -125,5 +128,16 @@ for (const [state, close] of Object.entries({
 test("a certificate for localhost is accepted", async () => {
   const { url, ca_certificates: ca } = run.secure;
   const gate = new Gate(url.replace("127.0.0.1", "localhost"), run.tokens.backend, { tls: { ca }, deadline: 60 });
+  assert.ok((await gate.getStatus()).principal);
+});
+
+test("a bundle with a byte order mark, joined without a newline, is read", async (t) => {
+  const { url, ca_certificates } = run.secure;
+  const directory = mkdtempSync(join(tmpdir(), "ca-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const ca = join(directory, "ca.pem");
+  writeFileSync(ca, `\ufeff${ca_certificates.trim()}${ca_certificates}`);
+
+  const gate = new Gate(url.replace("127.0.0.1", "localhost"), run.tokens.backend, { tlsFiles: { ca }, deadline: 60 });
   assert.ok((await gate.getStatus()).principal);
 });

@@ -1,5 +1,6 @@
 """The certificates of a gate, and their renewal."""
 
+import codecs
 import logging
 import ssl
 import threading
@@ -64,9 +65,9 @@ class ReloadingTls:
         tls = self._settings
         try:
             if tls.ca_file:
-                tls = replace(tls, ca_certificates=Path(tls.ca_file).read_bytes())
+                tls = replace(tls, ca_certificates=_read_pem(tls.ca_file))
             if tls.certificate_file and tls.key_file:
-                certificate, key = Path(tls.certificate_file).read_bytes(), Path(tls.key_file).read_bytes()
+                certificate, key = _read_pem(tls.certificate_file), _read_pem(tls.key_file)
                 tls = replace(tls, certificate=certificate, key=key)
         except OSError as error:
             raise ValueError(f"tls: {error}") from error
@@ -90,3 +91,9 @@ class ReloadingTls:
         if self._read() != tls:
             raise ValueError("tls: the files changed while they were read")
         return tls
+
+
+def _read_pem(path: str | Path) -> bytes:
+    """Puts each section at the start of a line, because parsers skip any other."""
+    pem = Path(path).read_bytes().replace(codecs.BOM_UTF8, b"\n")
+    return pem.replace(b"----------BEGIN", b"-----\n-----BEGIN")

@@ -35,7 +35,7 @@ class TokenFile:
 
     def _read(self) -> str:
         try:
-            token = self._path.read_text().strip()
+            token = self._path.read_text(encoding="utf-8-sig").strip()
         except (OSError, ValueError) as error:
             raise ValueError(f"{self._path}: {error}") from error
         if not _is_valid(token):
