@@ -1,11 +1,17 @@
 //! `require`: requests permission for an operation.
 
-use std::{fs, mem, pin::pin, time::Duration};
+use std::{
+    fs::File,
+    io::{self, Read},
+    mem,
+    pin::pin,
+    time::Duration,
+};
 
 use approval_api::{
     digest::{Context, ContextError},
     escape::Visible,
-    json,
+    json, text_file,
 };
 use approval_client::{
     Error, Operation, User, ValidOperation,
@@ -103,20 +109,36 @@ impl RequestArgs {
     }
 }
 
-/// The obvious remedy for a large context is unsafe, so this error names a better one.
+/// The obvious remedy for a large context is unsafe, so the errors name a better one.
+const LARGE_CONTEXT_ADVICE: &str = "do not truncate it, because padding could then hide a change. \
+    Send a summary of every change, a hash and a link, in an action whose title says that details \
+    are omitted";
+
 fn check_size(context: &Value) -> Result<(), CommandFailure> {
     let Some(Err(error @ ContextError::TooLarge)) = context.as_object().cloned().map(Context::new)
     else {
         return Ok(());
     };
-    let advice = "do not truncate it, because padding could then hide a change. Send a summary of \
-        every change, a hash and a link, in an action whose title says that details are omitted";
-    Err(CommandFailure::new(Exit::Usage, format!("the context {error}")).with_advice(advice))
+    Err(CommandFailure::new(Exit::Usage, format!("the context {error}"))
+        .with_advice(LARGE_CONTEXT_ADVICE))
+}
+
+/// Refuses a large file before it is parsed, because parsing needs many times its size in memory.
+fn read_context_file(path: &str) -> io::Result<String> {
+    // Indentation, escapes and UTF-16 make a file larger than its canonical form.
+    const MAX_FILE_BYTES: u64 = 2 * 1024 * 1024;
+
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        let message = format!("the context {}; {LARGE_CONTEXT_ADVICE}", ContextError::TooLarge);
+        return Err(io::Error::other(message));
+    }
+    Ok(text_file::decode(&bytes)?.into_owned())
 }
 
 fn context(text: &str) -> Result<Value, String> {
     let text = match text.strip_prefix('@') {
-        Some(file) => fs::read_to_string(file).map_err(|error| error.to_string())?,
+        Some(file) => read_context_file(file).map_err(|error| error.to_string())?,
         None => text.to_owned(),
     };
     json::parse(text.as_bytes()).map_err(|error| match error.classify() {

@@ -1,12 +1,11 @@
 //! `verify`: checks a receipt, without a server.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
-use approval_api::escape::Sentence;
+use approval_api::{escape::Sentence, text_file};
 use approval_evidence::{VerifyError, note::PublicKey, passkey::PasskeyList, receipt::Receipt};
 use clap::Args;
 
@@ -33,7 +32,7 @@ pub(crate) struct Verify {
 }
 
 fn read(file: &Path) -> Result<String, String> {
-    fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
+    text_file::read(file).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 impl Verify {

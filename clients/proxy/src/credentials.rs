@@ -1,12 +1,10 @@
 //! `--backend-headers` and `--client-token-file`: the proxy holds the backend's credential, and its
 //! clients have a token that works only here. Nothing in this module prints a value.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
+use approval_api::text_file;
 use approval_client::is_misplaced_token;
 use approval_routes::{changes_request, original_header};
 use approval_runtime::{telemetry::outage::failing, token::TokenHash};
@@ -137,7 +135,7 @@ fn read_file(option: &str, file: &Path) -> Result<String> {
     if is_misplaced_token(file) {
         bail!("the value of {option} looks like a token: put it in a file, and pass its path");
     }
-    fs::read_to_string(file).with_context(|| format!("cannot read {option} {}", file.display()))
+    text_file::read(file).with_context(|| format!("cannot read {option} {}", file.display()))
 }
 
 /// Parses lines of `Name: value`. The error names every invalid line by its number.

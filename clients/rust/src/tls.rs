@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::text_file;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
@@ -37,10 +38,11 @@ pub(super) enum Pem {
 
 impl Pem {
     async fn read(&self) -> Result<Vec<u8>, ConfigError> {
-        match self {
-            Self::Fixed(pem) => Ok(pem.clone()),
-            Self::File(path) => tokio::fs::read(path).await.map_err(|error| self.error(error)),
-        }
+        let bytes = match self {
+            Self::Fixed(pem) => pem,
+            Self::File(path) => &tokio::fs::read(path).await.map_err(|error| self.error(error))?,
+        };
+        Ok(text_file::decode_pem(bytes).into_bytes())
     }
 
     async fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, ConfigError> {

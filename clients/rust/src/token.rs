@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_api::text_file;
 use parking_lot::Mutex;
 use tonic::{
     Status,
@@ -159,7 +160,8 @@ fn looks_like_token(word: &str) -> bool {
 }
 
 async fn read(path: &PathBuf) -> Result<Credential, String> {
-    let text = tokio::fs::read_to_string(path).await;
+    let text =
+        tokio::fs::read(path).await.and_then(|bytes| Ok(text_file::decode(&bytes)?.into_owned()));
     let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
     credential(&text).map_err(|problem| format!("{} {problem}", path.display()))
 }

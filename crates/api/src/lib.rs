@@ -1,5 +1,6 @@
 //! Definitions shared by the approval authority and its Rust clients: names, the request hash,
-//! canonical JSON (RFC 8785), amounts of money, and the escaping of untrusted strings.
+//! canonical JSON (RFC 8785), amounts of money, the escaping of untrusted strings, and the
+//! decoding of text files.
 //!
 //! The feature `proto` adds the protobuf messages, without a gRPC client or server, and `v1alpha`
 //! adds the experimental ones.
@@ -18,3 +19,4 @@ pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;
 pub mod selector;
+pub mod text_file;

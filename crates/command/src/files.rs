@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_api::text_file;
 use tempfile::NamedTempFile;
 
 /// All errors in the files, one per line: `FILE: line N: message`.
@@ -24,7 +25,7 @@ pub fn read<T, E: Display>(
     parse: impl FnOnce(&str) -> Result<T, Vec<E>>,
 ) -> Result<T, FileErrors> {
     let name = path.display();
-    let text = fs::read_to_string(path)
+    let text = text_file::read(path)
         .map_err(|error| FileErrors(vec![format!("{name}: cannot be read: {error}")]))?;
     parse(&text).map_err(|errors| {
         FileErrors(errors.iter().map(|error| format!("{name}: {error}")).collect())

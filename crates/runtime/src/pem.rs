@@ -1,5 +1,6 @@
 //! Parses PEM certificates.
 
+use approval_api::text_file;
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
@@ -32,7 +33,8 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore, CertificateError> {
 ///
 /// If the input is not PEM, or has no certificate. The message continues a sentence about the file.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let pem = text_file::decode_pem(pem);
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match read {
         Ok(certificates) if certificates.is_empty() => {
             Err(CertificateError("contains no certificate".to_owned()))
@@ -59,5 +61,26 @@ pub fn system_roots() -> Result<RootCertStore, CertificateError> {
         None => Err(CertificateError(
             "the system has no certificates (install ca-certificates)".to_owned(),
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_certificate_of_a_bundle_is_read() {
+        let one = "-----BEGIN CERTIFICATE-----\nAQID\n-----END CERTIFICATE-----";
+
+        for bundle in [
+            format!("\u{feff}{one}\n{one}\n").into_bytes(),
+            format!("{one}{one}").into_bytes(),
+            format!("\u{feff}{one}\u{feff}{one}").replace('\n', "\r\n").into_bytes(),
+            format!("\u{feff}{one}\n{one}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            [b"Zo\xeb's CA\n", format!("{one}\n{one}").as_bytes()].concat(),
+        ] {
+            let expected = CertificateDer::from(vec![1, 2, 3]);
+            assert_eq!(certificates(&bundle), Ok(vec![expected; 2]), "{bundle:?}");
+        }
     }
 }

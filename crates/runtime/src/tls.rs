@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use approval_api::text_file;
 use rustls::{
     ServerConfig,
     crypto::{CryptoProvider, aws_lc_rs},
@@ -60,7 +61,7 @@ pub fn server(
 ) -> Result<ServerConfig, CertificateError> {
     let chain =
         certificates(chain).map_err(|why| format!("cert {why}")).map_err(CertificateError)?;
-    let key = PrivateKeyDer::from_pem_slice(key)
+    let key = PrivateKeyDer::from_pem_slice(text_file::decode_pem(key).as_bytes())
         .map_err(|_| CertificateError("key contains no private key".to_owned()))?;
 
     let config = ServerConfig::builder_with_provider(provider())

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, anyhow, bail};
-use approval_api::names::Principal;
+use approval_api::{names::Principal, text_file};
 use approval_command::{Program, files::write_private, shell};
 use approval_engine::auth::PASSKEYS;
 use approval_inbox as inbox;
@@ -245,7 +245,7 @@ fn write_config(dir: &Path, settings: &Settings, extra_file: Option<&Path>) -> R
 
     // Our own sections have loaded, so any further error is in the user's file.
     let name = extra_file.display();
-    let extra = fs::read_to_string(extra_file).with_context(|| format!("cannot read {name}"))?;
+    let extra = text_file::read(extra_file).with_context(|| format!("cannot read {name}"))?;
     let own_lines = own.lines().count();
     let combined = own + &extra;
     if let Err(FileError { line, message }) = document::parse::<toml::Table>(&combined) {
@@ -349,7 +349,7 @@ fn secret_file(dir: &Path, subject: &str) -> PathBuf {
 
 fn read_token(dir: &Path, subject: &str) -> Result<String> {
     let file = secret_file(dir, subject);
-    let token = fs::read_to_string(&file);
+    let token = text_file::read(&file);
     Ok(token.with_context(|| format!("cannot read {}", file.display()))?.trim().to_owned())
 }
 
@@ -387,7 +387,7 @@ fn welcome(dir: &Path, environment: &Path) -> Result<()> {
     }
     let policy = dir.join(POLICY_FILE);
     // Another policy may refuse these commands.
-    let next_step = if fs::read_to_string(&policy)?.trim_end() == sample_policy()?.trim_end() {
+    let next_step = if text_file::read(&policy)?.trim_end() == sample_policy()?.trim_end() {
         format!(
             "Then ask as the backend, approve as {FIRST_APPROVER}, and ask again:
 

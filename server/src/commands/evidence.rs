@@ -11,6 +11,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{
     escape::Sentence,
     names::{Action, Namespace},
+    text_file,
 };
 use approval_command::files::{self, write_private};
 use approval_display::record::parse_time;
@@ -318,7 +319,7 @@ async fn audit_log(
 
 /// Reads the checkpoint from a file that contains a receipt or a bare checkpoint.
 fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
-    let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
+    let text = text_file::read(file).with_context(|| file.display().to_string())?;
     let checkpoint = if text.starts_with('{') {
         Receipt::check(&text, keys, None).map(|checked| checked.checkpoint)
     } else {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Result;
-use approval_api::digest::sha256_hex;
+use approval_api::{digest::sha256_hex, text_file};
 use approval_command::files::{FileErrors, named_by, read};
 use approval_engine::auth::{
     Access,
@@ -193,9 +193,9 @@ fn key_set(file: &Path, key_digests: &mut String) -> Result<KeySet, FileErrors> 
 }
 
 fn parse_key_file(file: &Path, key_digests: &mut String) -> Result<KeySet, String> {
-    let json = std::fs::read(file).map_err(|error| format!("cannot be read: {error}"))?;
+    let json = text_file::read(file).map_err(|error| format!("cannot be read: {error}"))?;
     key_digests.push_str(&sha256_hex(&json));
-    let keys = KeySet::parse(&json).map_err(|error| error.to_string())?;
+    let keys = KeySet::parse(json.as_bytes()).map_err(|error| error.to_string())?;
     if keys.is_empty() {
         return Err("contains no usable key".to_owned());
     }

@@ -8,7 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use approval_api::names::{OnBehalfOf, Principal};
+use approval_api::{
+    names::{OnBehalfOf, Principal},
+    text_file,
+};
 use approval_core::approval::people::Actor;
 use approval_notify::EndpointGroup;
 use approval_policy::Policy;
@@ -120,7 +123,7 @@ impl Installation {
         let mut files: BTreeMap<PathBuf, Vec<Url>> = BTreeMap::new();
         for endpoint in &self.config.notify {
             let Some(file) = &endpoint.topics_file else { continue };
-            let server = Url::parse(fs::read_to_string(&endpoint.url_file)?.trim())?;
+            let server = Url::parse(text_file::read(&endpoint.url_file)?.trim())?;
             files.entry(fs::canonicalize(file)?).or_default().push(server);
         }
         Ok(files)

@@ -14,6 +14,7 @@ use anyhow::{Context, Result};
 use approval_api::{
     digest::sha256_hex,
     names::{Namespace, Principal},
+    text_file,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -136,7 +137,7 @@ fn append(path: &Path, lines: &str) -> Result<()> {
 
 /// The records, oldest first. A missing file has none.
 pub(super) fn read(file: &Path) -> Result<Vec<RemovalRecord>> {
-    let text = match fs::read_to_string(file) {
+    let text = match text_file::read(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("cannot read {}", file.display()))?,
     };

@@ -1,10 +1,8 @@
 //! `[database]`: how to reach the database. Its URL can contain a password.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
+use approval_api::text_file;
 use approval_store::postgres::{
     PRIVATE_DATABASE, PRIVATE_OWNER, PRIVATE_SERVICE_LOGIN, socket_url,
 };
@@ -149,7 +147,7 @@ impl DatabaseConfig {
 }
 
 fn read_url(key: &str, file: &Path) -> Result<String, String> {
-    let text = fs::read_to_string(file)
+    let text = text_file::read(file)
         .map_err(|error| format!("database.{key}_file cannot be read: {error}"))?;
     match text.trim() {
         "" => Err(format!("database.{key}_file is empty")),

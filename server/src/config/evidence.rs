@@ -1,10 +1,8 @@
 //! `[evidence]`: the proofs of events.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
+use approval_api::text_file;
 use approval_evidence::note::PrivateKey;
 use serde::Deserialize;
 
@@ -39,7 +37,7 @@ impl EvidenceConfig {
     /// If the file cannot be read, or holds no private key.
     pub fn private_key(&self) -> Result<PrivateKey, ConfigError> {
         let name = self.key_file.display();
-        let text = fs::read_to_string(&self.key_file)
+        let text = text_file::read(&self.key_file)
             .map_err(|error| format!("{name} cannot be read: {error}"))
             .map_err(ConfigError)?;
         PrivateKey::parse(&text).map_err(|why| format!("{name} {why}")).map_err(ConfigError)

@@ -4,14 +4,18 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     env,
     ffi::{OsStr, OsString},
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
+use approval_api::text_file;
 use approval_engine::auth::{PASSKEYS, mtls, tokens};
 use approval_inbox::config::InboxConfig;
 use approval_notify::config::NotifyConfig;
-use approval_policy::{parse::document, proxy_config::ProxyConfig};
+use approval_policy::{
+    parse::document::{self, InvalidTable},
+    proxy_config::ProxyConfig,
+};
 use approval_runtime::{logs::LogFormat, tls::TlsConfig};
 use jiff::SignedDuration;
 use serde::Deserialize;
@@ -150,17 +154,43 @@ impl Config {
     }
 
     fn read_and_check(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
-        let text = fs::read_to_string(file).map_err(|error| why_unreadable(&error))?;
+        let text = text_file::read(file).map_err(|error| why_unreadable(&error))?;
         let mut table = document::parse(&text).map_err(|error| error.to_string())?;
         database::remove_overridden(&mut table, &overrides);
-        for (key, value) in overrides {
-            set(&mut table, &key.to_lowercase(), value);
-        }
-        let parsed: Self = document::convert(table).map_err(|error| error.to_string())?;
+        let parsed = Self::with_overrides(table, overrides).map_err(|error| error.to_string())?;
 
         let config = parsed.resolve_paths(file.parent().unwrap_or(Path::new(".")))?;
         config.check()?;
         Ok(config)
+    }
+
+    /// The key's type decides what a variable means: it is a string, unless the key refuses one.
+    fn with_overrides(
+        mut table: Table,
+        overrides: Vec<(String, String)>,
+    ) -> Result<Self, InvalidTable> {
+        let mut alternatives = Vec::new();
+        for (key, text) in overrides {
+            let key = key.to_lowercase();
+            match text.parse() {
+                Ok(quoted @ Value::String(_)) => set(&mut table, &key, quoted),
+                parsed => {
+                    set(&mut table, &key, Value::String(text));
+                    alternatives.extend(parsed.ok().map(|value| (key, value)));
+                }
+            }
+        }
+
+        loop {
+            let error = match document::convert(table.clone()) {
+                Ok(config) => return Ok(config),
+                Err(error) => error,
+            };
+            let refused =
+                alternatives.iter().position(|(key, _)| error.is_about(&key.replace("__", ".")));
+            let (key, value) = alternatives.swap_remove(refused.ok_or(error)?);
+            set(&mut table, &key, value);
+        }
     }
 
     fn resolve_paths(mut self, dir: &Path) -> Result<Self, String> {
@@ -271,10 +301,10 @@ impl Config {
 
 /// The log's format for a configuration that has errors, so that those are reported in it.
 pub fn log_format_in(file: &Path) -> LogFormat {
-    let text = fs::read_to_string(file).unwrap_or_default();
+    let text = text_file::read(file).unwrap_or_default();
     let mut table: Table = document::parse(&text).unwrap_or_default();
     if let Ok(format) = env::var(format!("{ENV_PREFIX}LOG__FORMAT")) {
-        set(&mut table, "log__format", format);
+        set(&mut table, "log__format", format.parse().unwrap_or(Value::String(format)));
     }
     let log = table.remove("log").and_then(|log| log.try_into::<LogConfig>().ok());
     log.unwrap_or_default().format
@@ -314,20 +344,16 @@ fn override_of(name: &OsStr, value: &OsStr) -> Result<Option<(String, String)>, 
 }
 
 /// Sets a key such as `database__url`.
-fn set(table: &mut Table, key: &str, text: String) {
+fn set(table: &mut Table, key: &str, value: Value) {
     match key.split_once("__") {
         Some((section, key)) => {
             let section = table.entry(section).or_insert_with(|| Table::new().into());
             // If it is not a table, the file is invalid and will be refused.
             if let Value::Table(section) = section {
-                set(section, key, text);
+                set(section, key, value);
             }
         }
         None => {
-            let value = match text.parse() {
-                Ok(value @ (Value::Boolean(_) | Value::Integer(_) | Value::String(_))) => value,
-                Ok(_) | Err(_) => Value::String(text),
-            };
             table.insert(key.to_owned(), value);
         }
     }

@@ -360,6 +360,22 @@ async fn result_is_reported_only_if_the_agent_saw_the_operation_end() {
 }
 
 #[tokio::test]
+async fn result_is_reported_although_the_output_ends_in_half_an_emoji() {
+    let session = Session::start().await;
+    let mut call = event("mcp__shop__drop", json!({ "table": "old" }));
+    let id = session.hold(&call).await;
+    session.alice.approve(&id).await;
+    assert_eq!(session.gate(&call, "0s").await.code, Some(0));
+
+    call["hook_event_name"] = "PostToolUse".into();
+    call["tool_response"] = json!([{ "type": "text", "text": "done CUT" }]);
+    let after = call.to_string().must_replace("CUT", r"\ud83d");
+    hook(session.command(&["report", "claude"]), &after).await;
+
+    assert_eq!(session.alice.get(&id).await.unwrap().result(), proto::OperationResult::Succeeded);
+}
+
+#[tokio::test]
 async fn rejected_token_does_not_make_wake_forget_a_held_call() {
     let mut session = Session::start().await;
     session.alice.approve(&session.hold(&shell("one")).await).await;

@@ -22,6 +22,7 @@ mod printing;
 mod reaching;
 mod reasons;
 mod running;
+mod saved_files;
 mod signing_in;
 mod stats;
 mod status;

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::text_file;
 use approval_client::{ApprovalError, ShownApproval, Verdict, proto::UnlistedActions};
 use approval_command::{Program, shell};
 use approval_shell::field::{RUN_COMMAND, USE_TOOL};
@@ -193,7 +194,7 @@ fn warn(text: &str) {
 /// Replaces our hooks in the agent's settings. Returns the file, and whether it had any.
 fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailure> {
     let file = agent.settings_file()?;
-    let old = match fs::read_to_string(&file) {
+    let old = match text_file::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.map_err(|error| not_changed(&file, error))?,
     };

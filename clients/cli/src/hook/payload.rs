@@ -1,11 +1,18 @@
 //! The JSON that a coding agent writes to a hook's stdin.
 
-use std::{io, sync::mpsc, thread};
+use std::{
+    io::{self, Read},
+    sync::mpsc,
+    thread,
+};
 
-use approval_api::{escape::is_blank, json};
+use approval_api::{escape::is_blank, json, text_file};
 use approval_shell::field::{DIRECTORY_ARGUMENTS, POWERSHELL_TOOL, RUN_COMMAND, USE_TOOL};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::{Map, Value};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{DeserializeOwned, Error},
+};
+use serde_json::{Map, Value, value::RawValue};
 
 use crate::{
     authority::CALL_TIMEOUT,
@@ -21,14 +28,40 @@ const SHELL_TOOLS: [&str; 6] =
 /// output. Without a `command`, they watch something else.
 const MONITOR_TOOLS: [&str; 2] = ["Monitor", "monitor"];
 
+/// The limit on an event, which can have a tool's whole output. That output is never parsed.
+const MAX_EVENT_MIB: u64 = 32;
+
+/// The limit on a tool's arguments. Parsing them can take a hundred times their size in memory.
+const MAX_INPUT_MIB: usize = 2;
+
 /// Reads stdin with a timeout. An agent that left it open would run the call after its own timeout.
+///
+/// Only the fields of `T` are decoded, because agents cut a tool's output even within an emoji.
 pub(super) fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
     let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || sender.send(io::read_to_string(io::stdin())));
+    thread::spawn(move || sender.send(read_stdin()));
     let input = receiver.recv_timeout(CALL_TIMEOUT);
     let input = input.map_err(|_| invalid("stdin was not closed in time"))?.map_err(invalid)?;
-    let input = input.strip_prefix('\u{feff}').unwrap_or(&input);
-    json::parse(input.as_bytes()).and_then(serde_json::from_value).map_err(invalid)
+
+    serde_json::from_str(&text_file::decode(&input).map_err(invalid)?).map_err(invalid)
+}
+
+fn read_stdin() -> io::Result<Vec<u8>> {
+    let mut input = Vec::new();
+    let max_bytes = MAX_EVENT_MIB << 20;
+    if io::stdin().take(max_bytes + 1).read_to_end(&mut input)? as u64 > max_bytes {
+        return Err(io::Error::other(format!("it is larger than {MAX_EVENT_MIB} MiB")));
+    }
+    Ok(input)
+}
+
+/// Measures a tool's arguments, and then parses them. A repeated key is an error.
+fn arguments<'de, D: Deserializer<'de>>(event: D) -> Result<Map<String, Value>, D::Error> {
+    let written = Box::<RawValue>::deserialize(event)?;
+    if written.get().len() > MAX_INPUT_MIB << 20 {
+        return Err(D::Error::custom(format!("`tool_input` is larger than {MAX_INPUT_MIB} MiB")));
+    }
+    json::parse(written.get().as_bytes()).and_then(serde_json::from_value).map_err(D::Error::custom)
 }
 
 pub(super) fn invalid(why: impl std::fmt::Display) -> CommandFailure {
@@ -42,14 +75,14 @@ pub(super) struct ToolEvent {
     pub(super) name: String,
     pub(super) session_id: Option<String>,
     tool_name: String,
+    #[serde(deserialize_with = "arguments")]
     tool_input: Map<String, Value>,
     cwd: String,
     /// The call's id has one of these names. Gemini CLI and Copilot CLI send none.
     tool_use_id: Option<String>,
     tool_call_id: Option<String>,
     /// The tool's output once it has run, in the agent's own format.
-    #[serde(default)]
-    pub(super) tool_response: Value,
+    tool_response: Option<Box<RawValue>>,
     /// Whether the user interrupted the tool. Set only after the tool has run.
     pub(super) is_interrupt: Option<bool>,
 }
@@ -78,6 +111,11 @@ pub(super) struct ToolCall {
 }
 
 impl ToolEvent {
+    /// A field of the tool's output, as JSON text. `None` unless the output is an object with it.
+    pub(super) fn response_field(&self, name: &str) -> Option<&str> {
+        json::members(self.tool_response.as_ref()?)?.remove(name).map(RawValue::get)
+    }
+
     pub(super) fn call(&self) -> Result<ToolCall, CommandFailure> {
         for (field, value) in [("tool_name", &self.tool_name), ("cwd", &self.cwd)] {
             if is_blank(value) {

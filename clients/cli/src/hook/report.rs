@@ -60,8 +60,8 @@ impl Report {
 fn stated_result(event: &ToolEvent, call: &ToolCall) -> Option<(OperationResult, &'static str)> {
     let has_error = match event.name.as_str() {
         "PostToolUseFailure" => true,
-        "PostToolUse" => event.tool_response["isError"] == true,
-        "AfterTool" => !event.tool_response["error"].is_null(),
+        "PostToolUse" => event.response_field("isError") == Some("true"),
+        "AfterTool" => event.response_field("error").is_some_and(|error| error != "null"),
         _ => return None,
     };
 

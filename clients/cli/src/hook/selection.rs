@@ -9,7 +9,7 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use approval_api::escape::Sentence;
+use approval_api::{escape::Sentence, text_file};
 use approval_command::shell::quote;
 use approval_shell::{Location, Match, ParseError, Rule, RuleSet};
 use clap::Args;
@@ -50,7 +50,7 @@ fn read_rules(file: &Path) -> Result<RuleSet, Box<dyn Error>> {
     if !fs::metadata(file)?.is_file() {
         return Err("it is not a regular file".into());
     }
-    Ok(RuleSet::parse(&fs::read_to_string(file)?)?)
+    Ok(RuleSet::parse(&text_file::read(file)?)?)
 }
 
 impl Selection {

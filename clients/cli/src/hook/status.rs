@@ -1,8 +1,8 @@
 //! `hook status`: lists the hooks in the agents' settings, and checks them as `install` does.
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
-use approval_api::escape::Sentence;
+use approval_api::{escape::Sentence, text_file};
 use approval_command::shell::quote;
 use clap::{Args, Parser, ValueEnum};
 use nix::unistd::{AccessFlags, access};
@@ -85,7 +85,7 @@ async fn inspect(
     file: &Path,
     lines: &mut Vec<String>,
 ) -> Result<bool, CommandFailure> {
-    let text = match fs::read_to_string(file) {
+    let text = match text_file::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         read => read?,
     };

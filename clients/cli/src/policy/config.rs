@@ -3,11 +3,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
+use approval_api::text_file;
 use approval_command::files::{self, FileErrors};
 use approval_evidence::passkey::PASSKEYS;
 use approval_policy::{file::TokenNames, parse::document, proxy_config::ProxyConfig};
@@ -79,7 +79,7 @@ struct TokenEntry {
 impl Config {
     pub(super) fn load(file: &Path) -> Result<Self> {
         let name = file.display();
-        let text = fs::read_to_string(file).with_context(|| format!("{name}: cannot be read"))?;
+        let text = text_file::read(file).with_context(|| format!("{name}: cannot be read"))?;
         let keys: BTreeMap<String, IgnoredAny> = document::parse(&text).unwrap_or_default();
         // All tables are optional, so a policy would be accepted as an empty configuration.
         ensure!(

@@ -2,7 +2,7 @@
 
 use std::{error::Error, sync::Arc};
 
-use approval_api::digest::sha256_hex;
+use approval_api::{digest::sha256_hex, text_file};
 use approval_shell::RuleSet;
 use toml::Spanned;
 
@@ -25,7 +25,7 @@ pub(super) fn load(
 }
 
 fn read_rules(path: &str, read: ReadFile<'_>) -> Result<(Arc<RuleSet>, String), Box<dyn Error>> {
-    let text = String::from_utf8(read(path)?)?;
+    let text = text_file::decode(&read(path)?)?.into_owned();
     let rules = RuleSet::parse(&text)?;
     rules.check_examples()?;
     Ok((Arc::new(rules), sha256_hex(text)))

@@ -16,6 +16,13 @@ const MIN_KEY_SIMILARITY: f64 = 0.85;
 #[error("{0}")]
 pub struct InvalidTable(String);
 
+impl InvalidTable {
+    /// Whether the error is about the value of a key such as `database.pool_size`.
+    pub fn is_about(&self, key: &str) -> bool {
+        self.0.split_once(": ").is_some_and(|(named, _)| named == key)
+    }
+}
+
 /// An error in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileError {
@@ -32,17 +39,17 @@ impl fmt::Display for FileError {
     }
 }
 
-/// Parses a file into a type that denies unknown fields. A file that may be truncated is rejected.
+/// Parses a file into a type that denies unknown fields.
 ///
 /// # Errors
 ///
-/// As for [`parse`], and if the last line has no newline.
+/// As for [`parse`], and if the file is empty, as it is for a moment while it is overwritten.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
-    if text.ends_with('\n') {
-        return parse(text).map_err(|error| vec![error]);
+    if text.is_empty() {
+        let message = "the file is empty, so it may be truncated".to_owned();
+        return Err(vec![FileError { line: 1, message }]);
     }
-    let message = "the last line does not end with a newline: the file may be truncated".to_owned();
-    Err(vec![FileError { line: line_at(text, text.len()), message }])
+    parse(text).map_err(|error| vec![error])
 }
 
 /// Parses a TOML file. An error omits the invalid value, because it may be a secret.

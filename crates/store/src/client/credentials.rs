@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::text_file;
 use parking_lot::Mutex;
 use tokio_postgres::Config;
 use tokio_postgres_rustls_improved::MakeRustlsConnect;
@@ -49,7 +50,8 @@ impl Credentials {
 /// Refuses the login of another database, whose password this one must not receive.
 fn parse_login(content: &[u8], previous: &Config) -> Result<Config, String> {
     // The parser's errors can include parts of the password.
-    let parsed = str::from_utf8(content).ok().and_then(|url| libpq_options::parse(url.trim()).ok());
+    let parsed =
+        text_file::decode(content).ok().and_then(|url| libpq_options::parse(url.trim()).ok());
     let (new, _) =
         parsed.filter(|(new, _)| !new.get_hosts().is_empty()).ok_or("has no valid URL")?;
     // Without a database name, PostgreSQL uses the user name.

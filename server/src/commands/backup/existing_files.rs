@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use approval_api::text_file;
 use approval_engine::background::checkpoint_file::epochs_in;
 use approval_evidence::note::{PrivateKey, PublicKey};
 
@@ -55,7 +56,7 @@ pub(super) fn check_evidence_key(
 }
 
 fn public_key(private_key: &[u8]) -> Option<PublicKey> {
-    Some(PrivateKey::parse(str::from_utf8(private_key).ok()?).ok()?.public().clone())
+    Some(PrivateKey::parse(&text_file::decode(private_key).ok()?).ok()?.public().clone())
 }
 
 /// Creates the files that are missing in the configuration's directory, and reports the others. An

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_api::digest::sha256_hex;
+use approval_api::{digest::sha256_hex, text_file};
 use approval_command::files::path_beside;
 use approval_policy::file::named_files;
 use approval_store::{postgres::PrivateDatabase, schema::MigrationState};
@@ -114,7 +114,7 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
 
     let policy = &config.policy.file;
     // If the policy cannot be read, saving it fails below.
-    let text = fs::read_to_string(policy).unwrap_or_default();
+    let text = text_file::read(policy).unwrap_or_default();
     paths.extend(named_files(&text).iter().map(|name| path_beside(policy, name)));
 
     let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());

@@ -12,6 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use approval_api::text_file;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use tempfile::NamedTempFile;
 
@@ -36,7 +37,7 @@ impl Edit {
     fn prepare(path: &Path, change: impl FnOnce(&str) -> Result<String>) -> Result<Self> {
         // A symbolic link stays one.
         let path = fs::canonicalize(path)?;
-        let old = fs::read_to_string(&path)?;
+        let old = text_file::read(&path)?;
         let metadata = fs::metadata(&path)?;
         let mut new = change(&old)?;
         if new.is_empty() {
@@ -63,7 +64,7 @@ impl Edit {
         let Some(old_text) = &self.old_text else { return Ok(None) };
         let file = File::open(&self.path)?;
         file.lock()?;
-        ensure!(fs::read_to_string(&self.path)? == *old_text, CHANGED_MEANWHILE);
+        ensure!(text_file::read(&self.path)? == *old_text, CHANGED_MEANWHILE);
         Ok(Some(file))
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use approval_api::names::Principal;
+use approval_api::{names::Principal, text_file};
 use approval_command::files::{named_by, path_beside};
 use approval_engine::{
     auth::{
@@ -124,9 +124,9 @@ fn add_token(text: &str, name: &Approver, agent: &Principal, token: &str) -> Res
 async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     let config = &installation.config;
     let [policy_file, tokens_file] = access_files(config)?;
-    let tokens = parse_tokens(&fs::read_to_string(tokens_file)?)?;
+    let tokens = parse_tokens(&text_file::read(tokens_file)?)?;
     let holders: Vec<Principal> = tokens.holders().cloned().collect();
-    let old_text = fs::read_to_string(policy_file)?;
+    let old_text = text_file::read(policy_file)?;
     let policy::Removed { text, principals, obstacle, mut kept_permissions } =
         policy::remove(&old_text, name, &holders, &named_by(policy_file))?;
 

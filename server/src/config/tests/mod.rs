@@ -93,7 +93,7 @@ fn a_policy_that_hides_values_needs_a_key() {
 }
 
 #[test]
-fn environment_value_is_parsed_as_toml_or_as_a_string() {
+fn environment_value_takes_the_type_of_its_key() {
     let issuer = "[auth.jwt.corp]\nissuer = \"https://a\"\njwks = \"k\"\n";
     let audience = |value: &str| {
         let config =
@@ -102,8 +102,12 @@ fn environment_value_is_parsed_as_toml_or_as_a_string() {
     };
     assert_eq!(audience("https://us"), Ok("https://us".to_owned()));
     assert_eq!(audience("'123'"), Ok("123".to_owned()));
-    let error = audience("123").unwrap_err();
-    assert!(error.ends_with("a.toml: auth.jwt.corp.audience: expected a string"), "{error}");
+    for text in ["284739201847362", "007", "1_000", "true"] {
+        assert_eq!(audience(text), Ok(text.to_owned()));
+    }
+
+    let error = read(MINIMAL_CONFIG, &[("DATABASE__POOL_SIZE", "true")]).unwrap_err();
+    assert!(error.ends_with("database.pool_size: expected a count"), "{error}");
 }
 
 #[test]

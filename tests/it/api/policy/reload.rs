@@ -206,11 +206,11 @@ async fn an_invalid_file_changes_nothing() {
         assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
     }
     // As read in the middle of a write.
-    process.write("policy.toml", good.trim_end());
+    process.write("policy.toml", "");
     process.write("tokens.toml", "");
     let log = process.reload_with_errors().await;
     for (line, file) in log.iter().zip(["policy.toml", "tokens.toml"]) {
-        assert!(line.contains(file) && line.contains("the file may be truncated"), "{line}");
+        assert!(line.contains(file) && line.contains("the file is empty"), "{line}");
     }
     assert_eq!(log.len(), 2);
     assert_eq!(active_digest(&backend).await, digest(&policy_text()));

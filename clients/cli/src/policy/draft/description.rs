@@ -1,9 +1,9 @@
 //! Loads an API description from a file or a URL.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use approval_api::escape::Sentence;
+use approval_api::{escape::Sentence, text_file};
 use reqwest::{
     Client, Url,
     header::{self, HeaderMap, HeaderName, HeaderValue},
@@ -25,8 +25,9 @@ pub(super) fn headers(arguments: &[String]) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for argument in arguments {
         let text = match argument.strip_prefix('@') {
-            Some(file) => fs::read_to_string(file)
-                .with_context(|| format!("cannot read {}", Sentence(file)))?,
+            Some(file) => {
+                text_file::read(file).with_context(|| format!("cannot read {}", Sentence(file)))?
+            }
             None => argument.clone(),
         };
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
@@ -53,7 +54,7 @@ pub(super) async fn load(location: &str, headers: HeaderMap) -> Result<Value> {
         "the description exceeds {} MiB",
         MAX_INPUT_BYTES >> 20
     );
-    parse(str::from_utf8(&bytes).context("the description is not UTF-8")?)
+    parse(&text_file::decode(&bytes).context("cannot read the description")?)
 }
 
 /// Stops after the first byte beyond the limit.
@@ -89,7 +90,6 @@ async fn download(url: Url, headers: HeaderMap) -> Result<Vec<u8>> {
 }
 
 fn parse(text: &str) -> Result<Value> {
-    let text = text.trim_start_matches('\u{feff}');
     match text.trim_start().chars().next() {
         Some('{') => return serde_json::from_str(text).context("the description is invalid JSON"),
         Some('<') => bail!("this is HTML or XML; pass the JSON or YAML document that it displays"),

@@ -63,10 +63,9 @@ fn typos_are_reported_without_their_values() {
 }
 
 #[test]
-fn a_file_that_was_cut_off_is_refused() {
-    for (text, line) in [("", 1), ("[actions.deploy]\napprovals_required = 1", 2)] {
-        assert_error(text, line, "does not end with a newline");
-    }
+fn empty_file_is_refused_but_no_final_newline_is_needed() {
+    assert_error("", 1, "the file is empty");
+    crate::file::parse("[actions.deploy]\napprovals_required = 2").unwrap();
 }
 
 #[test]
