@@ -133,6 +133,7 @@ impl Server {
             draining: CancellationToken::new(),
             inbox,
             stops: stops.clone(),
+            stop_matches: Default::default(),
         });
         let mut server = Self {
             auth_layer: AuthLayer { access: access.clone(), call_limits, turns, stops },

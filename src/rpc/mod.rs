@@ -78,6 +78,7 @@ pub struct ApprovalService {
     /// The address of the inbox page, if there is one.
     pub(crate) inbox: Option<PublicUrl>,
     pub(crate) stops: Stops,
+    pub(crate) stop_matches: stop::MatchCache,
 }
 
 impl ApprovalService {

@@ -261,9 +261,10 @@ type ApprovalServiceClient interface {
 	// in a workspace that its role names. If it already has such a stop there, the
 	// call returns that stop, whatever its reason.
 	//
-	// PERMISSION_DENIED / NOT_AN_APPROVER: the caller must be an approver for all
+	// PERMISSION_DENIED / NOT_AN_APPROVER: the caller must be a stopper, or an
 	//
-	//	actions in the workspace, or in all workspaces to stop the namespace.
+	//	approver for all actions. It needs that role in the workspace, or in all
+	//	workspaces to stop the namespace.
 	//
 	// FAILED_PRECONDITION / TOO_MANY_STOPS: the caller is at the limit. Do not
 	//
@@ -273,10 +274,11 @@ type ApprovalServiceClient interface {
 	//
 	//	effect. Retry the call.
 	Stop(ctx context.Context, in *StopRequest, opts ...grpc.CallOption) (*StopResponse, error)
-	// Resumes the operations that a stop blocked. Admins and anyone who could
-	// create the same stop can call this, unless the stop applies to them or they
-	// are distrusted. Approvals that the stop cancelled are not restored. If the
-	// stop is already resumed, the call succeeds and changes nothing.
+	// Resumes the operations that a stop blocked. Admins and the approvers who
+	// could create the same stop can call this, unless the stop applies to them or
+	// they are distrusted. Stoppers cannot. Approvals that the stop cancelled are
+	// not restored. If the stop is already resumed, the call succeeds and changes
+	// nothing.
 	//
 	// PERMISSION_DENIED / LOGIN_REQUIRED: if any action in the policy requires a
 	//
@@ -675,9 +677,10 @@ type ApprovalServiceServer interface {
 	// in a workspace that its role names. If it already has such a stop there, the
 	// call returns that stop, whatever its reason.
 	//
-	// PERMISSION_DENIED / NOT_AN_APPROVER: the caller must be an approver for all
+	// PERMISSION_DENIED / NOT_AN_APPROVER: the caller must be a stopper, or an
 	//
-	//	actions in the workspace, or in all workspaces to stop the namespace.
+	//	approver for all actions. It needs that role in the workspace, or in all
+	//	workspaces to stop the namespace.
 	//
 	// FAILED_PRECONDITION / TOO_MANY_STOPS: the caller is at the limit. Do not
 	//
@@ -687,10 +690,11 @@ type ApprovalServiceServer interface {
 	//
 	//	effect. Retry the call.
 	Stop(context.Context, *StopRequest) (*StopResponse, error)
-	// Resumes the operations that a stop blocked. Admins and anyone who could
-	// create the same stop can call this, unless the stop applies to them or they
-	// are distrusted. Approvals that the stop cancelled are not restored. If the
-	// stop is already resumed, the call succeeds and changes nothing.
+	// Resumes the operations that a stop blocked. Admins and the approvers who
+	// could create the same stop can call this, unless the stop applies to them or
+	// they are distrusted. Stoppers cannot. Approvals that the stop cancelled are
+	// not restored. If the stop is already resumed, the call succeeds and changes
+	// nothing.
 	//
 	// PERMISSION_DENIED / LOGIN_REQUIRED: if any action in the policy requires a
 	//

@@ -34,7 +34,8 @@ const (
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 2
 	// None of the caller's roles allows the call here.
 	ErrorReason_ERROR_REASON_ROLE_MISSING ErrorReason = 3
-	// The caller has no approver role for this workspace and action.
+	// The caller has no approver role for this workspace and action. For Stop, it
+	// has no stopper role there either.
 	ErrorReason_ERROR_REASON_NOT_AN_APPROVER ErrorReason = 4
 	// The caller cannot approve: the same person requested it, or on_behalf_of
 	// mentions that person.

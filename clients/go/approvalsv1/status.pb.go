@@ -211,7 +211,7 @@ func (x *GetStatusResponse) GetHasMoreStops() bool {
 // A role that the policy gives to the caller.
 type RoleBinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in the policy: "requester", "approver", "viewer" or "admin".
+	// As in the policy: "requester", "approver", "viewer", "stopper" or "admin".
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// The workspaces, each with its descendants; "*" means all.
 	WorkspaceIds []string `protobuf:"bytes,2,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`

@@ -239,7 +239,14 @@ type StopResponse struct {
 	CancelledCount *uint32 `protobuf:"varint,2,opt,name=cancelled_count,json=cancelledCount,proto3,oneof" json:"cancelled_count,omitempty"`
 	// Why the stop may miss its target, such as "nobody with this name has
 	// requested an approval". Empty if there is no warning.
-	Warning       string `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
+	// Whether no recent request or budget use in its workspaces has its requester,
+	// or its workspace or namespace is unknown. The stop is active anyway, and
+	// blocks a future caller. Unset if the check timed out.
+	MatchesNobody *bool `protobuf:"varint,4,opt,name=matches_nobody,json=matchesNobody,proto3,oneof" json:"matches_nobody,omitempty"`
+	// Only with matches_nobody: what the caller may have meant. None of it is
+	// stopped.
+	Suggestions   *StopSuggestions `protobuf:"bytes,5,opt,name=suggestions,proto3" json:"suggestions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,6 +302,94 @@ func (x *StopResponse) GetWarning() string {
 	return ""
 }
 
+func (x *StopResponse) GetMatchesNobody() bool {
+	if x != nil && x.MatchesNobody != nil {
+		return *x.MatchesNobody
+	}
+	return false
+}
+
+func (x *StopResponse) GetSuggestions() *StopSuggestions {
+	if x != nil {
+		return x.Suggestions
+	}
+	return nil
+}
+
+// Names that the caller may see, and that resemble those of a stop.
+type StopSuggestions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The stop's workspace_id without the marks of copying, such as a final full
+	// stop, if that is a known id. Otherwise empty.
+	CorrectedWorkspaceId string `protobuf:"bytes,1,opt,name=corrected_workspace_id,json=correctedWorkspaceId,proto3" json:"corrected_workspace_id,omitempty"`
+	// The same for its requester.
+	CorrectedRequester string `protobuf:"bytes,2,opt,name=corrected_requester,json=correctedRequester,proto3" json:"corrected_requester,omitempty"`
+	// At most 3, the most similar first.
+	SimilarWorkspaceIds []string `protobuf:"bytes,3,rep,name=similar_workspace_ids,json=similarWorkspaceIds,proto3" json:"similar_workspace_ids,omitempty"`
+	// At most 3, the most similar first.
+	SimilarRequesters []string `protobuf:"bytes,4,rep,name=similar_requesters,json=similarRequesters,proto3" json:"similar_requesters,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *StopSuggestions) Reset() {
+	*x = StopSuggestions{}
+	mi := &file_approvals_v1_stops_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StopSuggestions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StopSuggestions) ProtoMessage() {}
+
+func (x *StopSuggestions) ProtoReflect() protoreflect.Message {
+	mi := &file_approvals_v1_stops_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StopSuggestions.ProtoReflect.Descriptor instead.
+func (*StopSuggestions) Descriptor() ([]byte, []int) {
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StopSuggestions) GetCorrectedWorkspaceId() string {
+	if x != nil {
+		return x.CorrectedWorkspaceId
+	}
+	return ""
+}
+
+func (x *StopSuggestions) GetCorrectedRequester() string {
+	if x != nil {
+		return x.CorrectedRequester
+	}
+	return ""
+}
+
+func (x *StopSuggestions) GetSimilarWorkspaceIds() []string {
+	if x != nil {
+		return x.SimilarWorkspaceIds
+	}
+	return nil
+}
+
+func (x *StopSuggestions) GetSimilarRequesters() []string {
+	if x != nil {
+		return x.SimilarRequesters
+	}
+	return nil
+}
+
 // Arguments of Resume.
 type ResumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -310,7 +405,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[3]
+	mi := &file_approvals_v1_stops_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -322,7 +417,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[3]
+	mi := &file_approvals_v1_stops_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -335,7 +430,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{3}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ResumeRequest) GetNamespace() string {
@@ -368,7 +463,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[4]
+	mi := &file_approvals_v1_stops_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +475,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[4]
+	mi := &file_approvals_v1_stops_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +488,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{4}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{5}
 }
 
 // Arguments of ListStops.
@@ -412,7 +507,7 @@ type ListStopsRequest struct {
 
 func (x *ListStopsRequest) Reset() {
 	*x = ListStopsRequest{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[5]
+	mi := &file_approvals_v1_stops_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +519,7 @@ func (x *ListStopsRequest) String() string {
 func (*ListStopsRequest) ProtoMessage() {}
 
 func (x *ListStopsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[5]
+	mi := &file_approvals_v1_stops_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +532,7 @@ func (x *ListStopsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStopsRequest.ProtoReflect.Descriptor instead.
 func (*ListStopsRequest) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{5}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListStopsRequest) GetNamespace() string {
@@ -474,7 +569,7 @@ type ListStopsResponse struct {
 
 func (x *ListStopsResponse) Reset() {
 	*x = ListStopsResponse{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[6]
+	mi := &file_approvals_v1_stops_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -486,7 +581,7 @@ func (x *ListStopsResponse) String() string {
 func (*ListStopsResponse) ProtoMessage() {}
 
 func (x *ListStopsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[6]
+	mi := &file_approvals_v1_stops_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -499,7 +594,7 @@ func (x *ListStopsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStopsResponse.ProtoReflect.Descriptor instead.
 func (*ListStopsResponse) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{6}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListStopsResponse) GetStops() []*Stop {
@@ -537,12 +632,20 @@ const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12!\n" +
 	"\fworkspace_id\x18\x02 \x01(\tR\vworkspaceId\x12\x1c\n" +
 	"\trequester\x18\x03 \x01(\tR\trequester\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x92\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x92\x02\n" +
 	"\fStopResponse\x12&\n" +
 	"\x04stop\x18\x01 \x01(\v2\x12.approvals.v1.StopR\x04stop\x12,\n" +
 	"\x0fcancelled_count\x18\x02 \x01(\rH\x00R\x0ecancelledCount\x88\x01\x01\x12\x18\n" +
-	"\awarning\x18\x03 \x01(\tR\awarningB\x12\n" +
-	"\x10_cancelled_count\"^\n" +
+	"\awarning\x18\x03 \x01(\tR\awarning\x12*\n" +
+	"\x0ematches_nobody\x18\x04 \x01(\bH\x01R\rmatchesNobody\x88\x01\x01\x12?\n" +
+	"\vsuggestions\x18\x05 \x01(\v2\x1d.approvals.v1.StopSuggestionsR\vsuggestionsB\x12\n" +
+	"\x10_cancelled_countB\x11\n" +
+	"\x0f_matches_nobody\"\xdb\x01\n" +
+	"\x0fStopSuggestions\x124\n" +
+	"\x16corrected_workspace_id\x18\x01 \x01(\tR\x14correctedWorkspaceId\x12/\n" +
+	"\x13corrected_requester\x18\x02 \x01(\tR\x12correctedRequester\x122\n" +
+	"\x15similar_workspace_ids\x18\x03 \x03(\tR\x13similarWorkspaceIds\x12-\n" +
+	"\x12similar_requesters\x18\x04 \x03(\tR\x11similarRequesters\"^\n" +
 	"\rResumeRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x17\n" +
 	"\astop_id\x18\x02 \x01(\tR\x06stopId\x12\x16\n" +
@@ -571,26 +674,28 @@ func file_approvals_v1_stops_proto_rawDescGZIP() []byte {
 	return file_approvals_v1_stops_proto_rawDescData
 }
 
-var file_approvals_v1_stops_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_approvals_v1_stops_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_approvals_v1_stops_proto_goTypes = []any{
 	(*Stop)(nil),                  // 0: approvals.v1.Stop
 	(*StopRequest)(nil),           // 1: approvals.v1.StopRequest
 	(*StopResponse)(nil),          // 2: approvals.v1.StopResponse
-	(*ResumeRequest)(nil),         // 3: approvals.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 4: approvals.v1.ResumeResponse
-	(*ListStopsRequest)(nil),      // 5: approvals.v1.ListStopsRequest
-	(*ListStopsResponse)(nil),     // 6: approvals.v1.ListStopsResponse
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*StopSuggestions)(nil),       // 3: approvals.v1.StopSuggestions
+	(*ResumeRequest)(nil),         // 4: approvals.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 5: approvals.v1.ResumeResponse
+	(*ListStopsRequest)(nil),      // 6: approvals.v1.ListStopsRequest
+	(*ListStopsResponse)(nil),     // 7: approvals.v1.ListStopsResponse
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_approvals_v1_stops_proto_depIdxs = []int32{
-	7, // 0: approvals.v1.Stop.stop_time:type_name -> google.protobuf.Timestamp
+	8, // 0: approvals.v1.Stop.stop_time:type_name -> google.protobuf.Timestamp
 	0, // 1: approvals.v1.StopResponse.stop:type_name -> approvals.v1.Stop
-	0, // 2: approvals.v1.ListStopsResponse.stops:type_name -> approvals.v1.Stop
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 2: approvals.v1.StopResponse.suggestions:type_name -> approvals.v1.StopSuggestions
+	0, // 3: approvals.v1.ListStopsResponse.stops:type_name -> approvals.v1.Stop
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_stops_proto_init() }
@@ -606,7 +711,7 @@ func file_approvals_v1_stops_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_approvals_v1_stops_proto_rawDesc), len(file_approvals_v1_stops_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

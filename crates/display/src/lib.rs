@@ -19,7 +19,10 @@ pub use self::{
         StatusLine, approvals, approvers, follow_up, is_approved_by, lifting, outcome_word, state,
         state_alone, state_with_expiry, state_word,
     },
-    stops::{MAX_COUNTED_APPROVALS, StopScope, UNREGISTERED_NOTE, stop_impact},
+    stops::{
+        MATCHES_NOBODY, MAX_COUNTED_APPROVALS, StopScope, UNREGISTERED_NOTE, past_stop_impact,
+        stop_impact, stop_warning, stopped_requester,
+    },
     time::{deadline, format_duration, time_left},
 };
 
@@ -39,6 +42,7 @@ pub mod scan;
 pub mod shorten;
 pub mod stats;
 mod status;
+pub mod stop_input;
 mod stops;
 pub mod summary;
 mod time;

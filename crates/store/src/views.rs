@@ -36,7 +36,7 @@ use approval_api::{
     selector::Selector,
 };
 use approval_core::{
-    approval::{Request, history::Ending},
+    approval::{Request, history::Ending, people::People, stop_match::StopMatch},
     error::Error,
 };
 use uuid::Uuid;
@@ -139,6 +139,19 @@ impl Deliveries {
         id: &WorkspaceId,
     ) -> Result<bool, StoreError> {
         Ok(self.store.unregistered_ids(namespace, std::slice::from_ref(id)).await?.contains(id))
+    }
+
+    /// See [`Store::match_stop`]. `Unchecked` if retention has deleted the stop.
+    pub async fn match_stop(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+        people: &People,
+    ) -> Result<StopMatch, StoreError> {
+        match self.store.stops_by_id(namespace, &[id]).await?.pop() {
+            Some(stop) => self.store.match_stop(&stop, people).await,
+            None => Ok(StopMatch::Unchecked),
+        }
     }
 
     /// Each workspace and its ancestors, nearest first. Empty if the workspace is not registered.

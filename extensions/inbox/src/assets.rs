@@ -39,6 +39,7 @@ const STYLESHEET: &str = concat!(
     include_str!("../templates/styles/history_and_groups.css"),
     include_str!("../templates/styles/request.css"),
     include_str!("../templates/styles/status.css"),
+    include_str!("../templates/styles/stop.css"),
     include_str!("../templates/styles/responsive.css"),
 );
 

@@ -33,6 +33,7 @@ use self::{
     auth::{login::LoginMethod, passkeys::Passkeys},
 };
 
+mod active_stops;
 mod admission;
 mod assets;
 pub mod auth;

@@ -137,7 +137,8 @@ impl Inbox {
         user: &CurrentUser,
         approvals: &[ApprovalView],
     ) -> Result<Vec<Row>, Error> {
-        let reader = self.service.reader(&user.caller, &user.namespace, approvals).await?;
+        let reader =
+            self.service.reader_with_stops(&user.caller, &user.namespace, approvals).await?;
         Ok(Row::list(approvals, &reader))
     }
 

@@ -35,11 +35,14 @@ fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)>
         (Form, "/change", post(pages::decide::change)),
         (Challenge, "/challenge/decide", post(pages::decide::challenge)),
         (Challenge, "/challenge/{form}", post(passkeys::confirmation_challenge)),
-        (StopPage, "/stop", get(stop::page)),
-        (StopPage, stop::CONFIRM_PATH, get(stop::check_link)),
-        (StopPage, stop::CONFIRM_PATH, post(stop::check)),
-        (StopForm, "/stop", post(stop::stop)),
-        (StopForm, "/resume", post(stop::resume)),
+        (StopPage, "/stop", get(stop::choose::page)),
+        (StopPage, stop::CONFIRM_PATH, get(stop::confirm::page)),
+        (StopForm, "/stop", post(stop::confirm::stop)),
+        (StopPage, "/stopped", get(stop::result::page)),
+        (Page, stop::runs::PATH, get(stop::runs::page)),
+        (StopPage, "/stops", get(stop::list::page)),
+        (StopPage, stop::resume::PATH, get(stop::resume::page)),
+        (StopForm, stop::resume::PATH, post(stop::resume::resume)),
     ]
 }
 

@@ -123,7 +123,8 @@ async function refresh() {
   const stops = page.querySelector("#stops");
   localise(stops);
   document.querySelector("#stops").replaceWith(stops);
-  if (!next || next.outerHTML === shown) return;
+  // The stop's first page keeps its choices in place while somebody picks one.
+  if (!next || next.outerHTML === shown || next.dataset.refreshes === "banner") return;
   shown = next.outerHTML;
   const main = document.querySelector("main");
   const restore = keep(main);

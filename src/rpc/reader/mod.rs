@@ -1,6 +1,9 @@
 //! What approvals mean for the caller who reads them. The API and the page both show this.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    slice,
+};
 
 use approval_api::{
     names::{Namespace, Text, WorkspaceId},
@@ -8,7 +11,7 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, ApprovalView, State,
+        Approval, ApprovalView, CancelCause, State,
         history::{Ending, EndingKind},
         workspace::{MAX_DEPTH, Placement},
     },
@@ -48,8 +51,9 @@ pub struct Reader<'a> {
     names: HashMap<WorkspaceId, String>,
     /// How earlier requests ended, by the id of the pending request.
     history: HashMap<Uuid, Vec<Ending>>,
-    /// Only [`ApprovalService::detailed_reader`] sets this and `compared`.
-    stop: Option<proto::Stop>,
+    /// The stops that have cancelled the approvals, by id. Empty unless they were asked for.
+    stops: HashMap<String, proto::Stop>,
+    /// Only [`ApprovalService::detailed_reader`] sets this.
     compared: Option<ApprovalView>,
 }
 
@@ -104,6 +108,18 @@ impl ApprovalService {
         Ok(facts)
     }
 
+    /// Like [`Self::reader`], but it also knows who stopped the approvals, and why.
+    pub async fn reader_with_stops<'a>(
+        &self,
+        caller: &'a Caller,
+        namespace: &Namespace,
+        approvals: &[ApprovalView],
+    ) -> Result<Reader<'a>, Error> {
+        let mut reader = self.reader(caller, namespace, approvals).await?;
+        reader.stops = self.cancelling_stops(caller, namespace, approvals).await?;
+        Ok(reader)
+    }
+
     /// A reader for one approval's own page. It also has the details that are too expensive to
     /// read for a list. A request to compare takes another round trip, and a stop takes several.
     pub async fn detailed_reader<'a>(
@@ -126,12 +142,13 @@ impl ApprovalService {
             return Ok(reader);
         }
 
-        reader.stop = self.cancelling_stop(caller, approval).await?;
+        reader.stops = self.cancelling_stops(caller, namespace, slice::from_ref(approval)).await?;
         for ending in reader.history.values_mut().flatten() {
             if ending.kind == EndingKind::Stopped
                 && let Some(request) = &mut ending.request
                 && let Some(stopped) = self.if_visible(caller, namespace, request.id).await?
-                && let Some(stop) = self.cancelling_stop(caller, &stopped).await?
+                && let Some(stop) =
+                    self.cancelling_stops(caller, namespace, &[stopped]).await?.into_values().next()
             {
                 request.quote = stop.reason;
             }
@@ -172,7 +189,7 @@ impl<'a> Reader<'a> {
             placements: facts.paths.placements,
             names: facts.paths.names,
             history: facts.history,
-            stop: None,
+            stops: HashMap::new(),
             compared: None,
         }
     }
@@ -308,7 +325,10 @@ impl<'a> Reader<'a> {
             on_behalf_of_caller: self.caller.is_named(operation.on_behalf_of.as_ref()),
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
-            stop: self.stop.clone(),
+            stop: match approval.cancellation() {
+                Some(CancelCause::Stop(id)) => self.stops.get(&id.to_string()).cloned(),
+                _ => None,
+            },
             compared_approval_id: self
                 .compared()
                 .map(|one| one.id().to_string())

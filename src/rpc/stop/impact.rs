@@ -1,61 +1,99 @@
-//! The impact of a stop. A name with a typo matches nobody, so the response warns about it.
+//! The impact of stops: what they cancel, and whether they match anybody.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use approval_api::names::{Namespace, OnBehalfOf};
-use approval_core::approval::{
-    ApprovalView,
-    people::{Actor, People, target::Target},
-    stop::Stop,
+use approval_api::names::Namespace;
+use approval_core::{
+    approval::{
+        ApprovalView, State,
+        people::{People, target::Target},
+        stop::Stop,
+        stop_match::StopMatch,
+    },
+    error::Error,
 };
 use approval_display::{MAX_COUNTED_APPROVALS, workspace_names::suggest_ids};
-use approval_engine::{auth::Caller, background::stops::open_approvals};
-use approval_store::{
-    Store, StoreError,
-    approvals::listing::{Filter, Selection},
-};
-use tokio::time::timeout;
+use approval_engine::auth::{Caller, permissions::Rpc};
+use approval_store::{Store, StoreError, approvals::listing::Selection};
+use tokio::time::{error::Elapsed, timeout};
+use uuid::Uuid;
 
+use super::NewStop;
 use crate::rpc::ApprovalService;
 
-const PAGE_SIZE: usize = 1_000;
+/// How many open approvals a preview lists. Their titles need their contexts, but the count doesn't.
+const MAX_LISTED_APPROVALS: usize = 10;
 
-/// Once the listed approvals have this size, the others are only counted.
-const MAX_LISTED_BYTES: usize = 2 * 1024 * 1024;
-
-/// The time limit for counting. The stop is already active.
+/// The time limit for counting.
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
-const UNUSED_NAMESPACE_WARNING: &str =
-    "this namespace has no workspaces, requests or budget uses; check that you meant it";
-const UNKNOWN_WORKSPACE_WARNING: &str = "no such workspace is known; check its spelling and case";
-const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an approval";
+/// The time limit for a search of the recent requests.
+pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The impact of some stops together.
 #[derive(Debug, Default)]
 pub struct Impact {
-    /// How many requests and unused approvals it closes, [`MAX_COUNTED_APPROVALS`] at most. `None`
-    /// if they could not be counted in time.
+    /// How many requests and unused approvals they close, [`MAX_COUNTED_APPROVALS`] at most. `None`
+    /// if those could not be counted in time.
     pub cancelled: Option<u32>,
-    /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
-    pub warning: &'static str,
-    /// The affected approvals that are still open, or the newest of them if they are large.
-    pub open: Vec<ApprovalView>,
-    /// Whether `open` omits approvals because of their size.
-    pub has_unlisted: bool,
+    /// `Nobody` only if none of the stops matches anybody.
+    pub matched: StopMatch,
+    /// The ids of a few affected approvals that are still open.
+    examples: Vec<Uuid>,
 }
 
 impl ApprovalService {
-    /// Counts the approvals that a stop closes, or would close.
-    pub(super) async fn impact(&self, caller: &Caller, stop: Stop) -> Impact {
-        let store = self.store.of(caller);
-        let impact = timeout(COUNT_TIMEOUT, count(&store, stop, caller.policy().people())).await;
-        match impact.unwrap_or_else(|_| Err(StoreError::Busy("counting timed out".to_owned()))) {
-            Ok(impact) => impact,
-            Err(failure) => {
-                tracing::info!(%failure, "cannot count the approvals that a stop affects");
-                Impact::default()
-            }
+    /// The impact that stops would have, and a few of the approvals that they would close. The
+    /// stops must have the same namespace and requester.
+    pub async fn preview_impact(
+        &self,
+        caller: &Caller,
+        stops: Vec<NewStop>,
+    ) -> Result<(Impact, Vec<ApprovalView>), Error> {
+        let stops: Vec<Stop> = stops.into_iter().map(|stop| stop.by(caller)).collect();
+        for stop in &stops {
+            self.check_scope(caller, Rpc::Stop, stop).await?;
         }
+        let Some(namespace) = stops.first().map(|stop| stop.namespace.clone()) else {
+            return Err(Error::NotAnApprover);
+        };
+
+        let impact = self.impact(caller, stops).await;
+        let store = self.store.of(caller);
+        let examples = timeout(COUNT_TIMEOUT, store.approvals_by_id(&namespace, &impact.examples));
+        let examples = log_failure(examples.await).unwrap_or_default();
+        caller.check_again()?;
+        Ok((impact, examples))
+    }
+
+    /// The impact of existing stops, if the caller may create them.
+    pub async fn past_impact(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        ids: &[Uuid],
+    ) -> Result<Impact, Error> {
+        let stops = self.store.of(caller).stops_by_id(namespace, ids).await?;
+        for stop in &stops {
+            self.check_scope(caller, Rpc::Stop, stop).await?;
+        }
+        Ok(self.impact(caller, stops).await)
+    }
+
+    /// A failure leaves parts of the result unknown, because it must not keep anybody from stopping.
+    pub(super) async fn impact(&self, caller: &Caller, mut stops: Vec<Stop>) -> Impact {
+        let store = self.store.of(caller);
+        let people = caller.policy().people();
+        let counted = timeout(COUNT_TIMEOUT, count(&store, &mut stops, people)).await;
+        let mut impact = log_failure(counted).unwrap_or_default();
+
+        impact.matched = if impact.cancelled.is_some_and(|count| count > 0) {
+            StopMatch::Somebody
+        } else {
+            let matched = timeout(SEARCH_TIMEOUT, match_any(&store, &stops, people)).await;
+            log_failure(matched).unwrap_or_default()
+        };
+        impact
     }
 
     /// The warning for a stop whose workspace is a display name.
@@ -83,81 +121,51 @@ impl ApprovalService {
     }
 }
 
-async fn count(store: &Store, mut stop: Stop, people: &People) -> Result<Impact, StoreError> {
-    if let Some(name) = &stop.requester {
-        stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
-    }
+pub(super) fn log_failure<T>(result: Result<Result<T, StoreError>, Elapsed>) -> Option<T> {
+    let result = result.unwrap_or_else(|_| Err(StoreError::Busy("it timed out".to_owned())));
+    result.inspect_err(|failure| tracing::info!(%failure, "cannot check a stop's impact")).ok()
+}
+
+/// Also updates the stops' `users`, which a new stop lacks.
+async fn count(store: &Store, stops: &mut [Stop], people: &People) -> Result<Impact, StoreError> {
+    let mut open = BTreeSet::new();
     let mut cancelled = BTreeSet::new();
-    let mut listed: Vec<ApprovalView> = Vec::new();
-    let mut has_unlisted = false;
-    let mut before = None;
-    loop {
-        let (open, rest) = open_approvals(store, &stop, people, before, PAGE_SIZE).await?;
-        cancelled.extend(open.iter().map(|approval| approval.id()));
-        if listed.iter().map(|one| one.text_bytes()).sum::<usize>() < MAX_LISTED_BYTES {
-            listed.extend(open);
-        } else {
-            has_unlisted |= !open.is_empty();
+    for stop in stops {
+        if let Some(name) = &stop.requester {
+            stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
         }
-        if rest.is_none() || cancelled.len() >= MAX_COUNTED_APPROVALS as usize {
-            break;
+
+        let mut pages = store.open_requesters(&stop.namespace, Selection::of_stop(stop));
+        while open.len() < MAX_COUNTED_APPROVALS as usize
+            && let Some(page) = pages.next_page().await?
+        {
+            for one in page.into_iter().filter(|one| one.requester.is_stopped_by(stop, people)) {
+                open.insert((one.state == Some(State::Approved), one.id));
+                cancelled.insert(one.id);
+            }
         }
-        before = rest;
+        // Read the closed approvals last, because servers keep closing them while we count.
+        cancelled.extend(store.ended_since(stop).await?);
     }
-    // Read the closed approvals last, because servers keep closing them while we count.
-    cancelled.extend(store.ended_since(&stop).await?);
-    let warning = if cancelled.is_empty() { typo_warning(store, &stop, people).await? } else { "" };
+
     let cancelled = u32::try_from(cancelled.len())
         .map_or(MAX_COUNTED_APPROVALS, |cancelled| cancelled.min(MAX_COUNTED_APPROVALS));
-    Ok(Impact { cancelled: Some(cancelled), warning, open: listed, has_unlisted })
+    // Approved requests come first, because closing them is more surprising. Then the newest.
+    let examples = open.into_iter().rev().take(MAX_LISTED_APPROVALS).map(|(_, id)| id).collect();
+    Ok(Impact { cancelled: Some(cancelled), examples, ..Impact::default() })
 }
 
-/// Says which of a stop's namespace, workspace and requester is unknown. Empty if none is.
-async fn typo_warning(
+async fn match_any(
     store: &Store,
-    stop: &Stop,
+    stops: &[Stop],
     people: &People,
-) -> Result<&'static str, StoreError> {
-    if !is_namespace_used(store, stop).await? {
-        return Ok(UNUSED_NAMESPACE_WARNING);
-    }
-    if !is_workspace_known(store, stop).await? {
-        return Ok(UNKNOWN_WORKSPACE_WARNING);
-    }
-
-    let namespace = &stop.namespace;
-    if let Some(name) = &stop.requester {
-        let named = Target::new(name, people);
-        // `users` come from all namespaces, so a user counts only after a request in this one.
-        let is_target = |who: &Actor, name: Option<&OnBehalfOf>| {
-            stop.users.contains(&who.principal) || named.reaches(who, name)
-        };
-        if !store.has_budget_use(namespace, |who, name, _| is_target(who, name)).await?
-            && !store.has_asked(namespace, is_target).await?
-        {
-            return Ok(UNKNOWN_NAME_WARNING);
+) -> Result<StopMatch, StoreError> {
+    let mut matched = StopMatch::Unchecked;
+    for stop in stops {
+        matched = store.match_stop(stop, people).await?;
+        if matched == StopMatch::Somebody {
+            break;
         }
     }
-    Ok("")
-}
-
-/// The namespace's log proves nothing, because the stop itself creates it.
-async fn is_namespace_used(store: &Store, stop: &Stop) -> Result<bool, StoreError> {
-    let namespace = &stop.namespace;
-    Ok(!store.workspaces(namespace, "", None, 1).await?.is_empty()
-        || !store.approvals(namespace, &Filter::default(), None, 1).await?.approvals.is_empty()
-        || store.has_budget_use(namespace, |_, _, _| true).await?)
-}
-
-/// Whether a stop's workspace occurs in the tree, in approvals or in budget uses.
-async fn is_workspace_known(store: &Store, stop: &Stop) -> Result<bool, StoreError> {
-    let namespace = &stop.namespace;
-    let workspace = &stop.workspace_id;
-    if stop.is_everywhere() || !store.placement(namespace, workspace).await?.path.is_empty() {
-        return Ok(true);
-    }
-    let workspaces = Selection::These(vec![workspace.clone()]);
-    let filter = Filter { workspaces, ..Filter::default() };
-    Ok(!store.approvals(namespace, &filter, None, 1).await?.approvals.is_empty()
-        || store.has_budget_use(namespace, |_, _, id| id == Some(workspace.as_str())).await?)
+    Ok(matched)
 }

@@ -1,15 +1,22 @@
 //! The RPCs that manage stops.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use approval_api::{
     names::{Namespace, Text, WorkspaceId},
     proto,
 };
 use approval_core::{
-    approval::{Approval, CancelCause, people::target::Target, stop::Stop},
+    approval::{
+        ApprovalView, CancelCause, people::target::Target, stop::Stop, stop_match::StopMatch,
+    },
     error::Error,
 };
+use approval_display::{stop_input::StopInput, stop_warning};
 use approval_engine::{
     auth::{Caller, Scope, permissions::Rpc},
     turns::Class,
@@ -19,16 +26,20 @@ use jiff::Timestamp;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
+pub(crate) use self::match_cache::MatchCache;
 use self::visibility::StopVisibility;
-pub use self::{impact::Impact, new_stop::NewStop};
+pub use self::{details::StopDetails, impact::Impact, new_stop::NewStop};
 use crate::{
     proto::{convert, fields::FieldParser},
     rpc::{ApprovalService, scope::is_in_scope},
 };
 
+mod details;
 mod impact;
 mod list;
+mod match_cache;
 mod new_stop;
+mod suggestions;
 pub(crate) mod visibility;
 
 /// How long a stop or resume is retried while another transaction holds the log's lock.
@@ -54,15 +65,28 @@ impl ApprovalService {
             return Ok(proto::StopResponse { stop, ..Default::default() });
         };
 
-        let impact = self.impact(&caller, stop.clone()).await;
-        let suggestion =
-            self.suggest_workspace_ids(&caller, &stop.namespace, &request.workspace_id).await;
+        let Impact { cancelled, matched, .. } = self.impact(&caller, vec![stop.clone()]).await;
+        let mut response = proto::StopResponse {
+            cancelled_count: cancelled,
+            matches_nobody: (matched != StopMatch::Unchecked).then(|| matched.is_nobody()),
+            ..Default::default()
+        };
+        if let StopMatch::Nobody(unknown) = matched {
+            let typed =
+                StopInput { workspace: request.workspace_id.clone(), requester: request.requester };
+            response.warning = stop_warning(unknown, !stop.is_everywhere()).to_owned();
+            response.suggestions =
+                Some(self.stop_suggestions(&caller, &stop.namespace, &typed, unknown).await);
+        }
+        if let Some(advice) =
+            self.suggest_workspace_ids(&caller, &stop.namespace, &request.workspace_id).await
+        {
+            response.warning = advice;
+        }
+
         let workspace_unregistered = self.is_workspace_unregistered(&caller, &stop).await;
-        Ok(proto::StopResponse {
-            stop: Some(proto::Stop { workspace_unregistered, ..convert::stop(&stop) }),
-            cancelled_count: impact.cancelled,
-            warning: suggestion.unwrap_or_else(|| impact.warning.to_owned()),
-        })
+        response.stop = Some(proto::Stop { workspace_unregistered, ..convert::stop(&stop) });
+        Ok(response)
     }
 
     /// Commits a stop if the caller may create it, and returns it as stored.
@@ -91,30 +115,6 @@ impl ApprovalService {
         Ok(stop)
     }
 
-    /// The impact that a stop would have.
-    pub async fn preview_impact(&self, caller: &Caller, stop: NewStop) -> Result<Impact, Error> {
-        self.impact_in_scope(caller, stop.by(caller)).await
-    }
-
-    async fn impact_in_scope(&self, caller: &Caller, stop: Stop) -> Result<Impact, Error> {
-        self.check_scope(caller, Rpc::Stop, &stop).await?;
-        Ok(self.impact(caller, stop).await)
-    }
-
-    /// The impact of an active stop, if the caller may create it.
-    pub async fn active_stop_impact(
-        &self,
-        caller: &Caller,
-        namespace: &Namespace,
-        id: &str,
-    ) -> Option<Impact> {
-        let id = Uuid::try_parse(id).ok()?;
-        let stop = Stop::clone(
-            self.stops.active().await.ok()?.of(namespace).iter().find(|stop| stop.id == id)?,
-        );
-        self.impact_in_scope(caller, stop).await.ok()
-    }
-
     pub(super) async fn resume(
         self: Arc<Self>,
         caller: Caller,
@@ -130,19 +130,16 @@ impl ApprovalService {
         Ok(proto::ResumeResponse {})
     }
 
-    /// Ends a stop if the caller may. If it has already ended, this succeeds and changes nothing.
+    /// Ends a stop if the caller may. Returns `false`, and changes nothing, if it has already ended.
     pub async fn resume_stop(
         &self,
         caller: &Caller,
         namespace: &Namespace,
         id: Uuid,
         reason: Text,
-    ) -> Result<(), Error> {
-        if caller.policy().people().distrusted.contains(caller.principal()) {
-            return Err(Error::RoleMissing);
-        }
+    ) -> Result<bool, Error> {
         // A caller who may not resume any stop must not learn which ones exist.
-        let scope = caller.scope_for(Rpc::Resume, namespace).ok_or(Error::RoleMissing)?;
+        let scope = resume_scope(caller, namespace).ok_or(Error::RoleMissing)?;
 
         let store = self.store.of(caller);
         let stop = &store.stops_by_id(namespace, &[id]).await?.pop().ok_or(Error::StopNotFound)?;
@@ -173,21 +170,18 @@ impl ApprovalService {
         let resumed = commit(&store, namespace, caller, || {
             store.resume_if(stop, &actor, caller.passkeys(), reason.clone(), permit)
         });
-        match resumed.await {
-            Ok(()) => tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed"),
+        let was_active = match resumed.await {
+            Ok(()) => {
+                tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed");
+                true
+            }
             // The stop exists, so an earlier call has resumed it.
-            Err(Error::StopNotFound) => {}
+            Err(Error::StopNotFound) => false,
             Err(error) => return Err(error),
-        }
+        };
 
         self.read_stops().await;
-        Ok(())
-    }
-
-    /// Whether this server knows of a restore's stop, during which no approver can resume.
-    pub async fn is_being_restored(&self, namespace: &Namespace) -> bool {
-        let active = self.stops.active().await;
-        active.is_ok_and(|active| active.of(namespace).iter().any(|stop| stop.is_from_restore()))
+        Ok(was_active)
     }
 
     /// Like `ListStops`, but from this server's cache, which cuts long reasons and ends them with
@@ -204,14 +198,21 @@ impl ApprovalService {
         Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
     }
 
-    /// The stop that has cancelled an approval, as far as the caller may see it.
-    pub(super) async fn cancelling_stop(
+    /// The stops that have cancelled some approvals, by id, as far as the caller may see them.
+    pub(super) async fn cancelling_stops(
         &self,
         caller: &Caller,
-        approval: &Approval,
-    ) -> Result<Option<proto::Stop>, Error> {
-        let Some(CancelCause::Stop(id)) = approval.cancellation() else { return Ok(None) };
-        Ok(self.stops_by_id(caller, &approval.request.namespace, &[id]).await?.pop())
+        namespace: &Namespace,
+        approvals: &[ApprovalView],
+    ) -> Result<HashMap<String, proto::Stop>, Error> {
+        let mut ids = BTreeSet::new();
+        for approval in approvals {
+            if let Some(CancelCause::Stop(id)) = approval.cancellation() {
+                ids.insert(id);
+            }
+        }
+        let stops = self.stops_by_id(caller, namespace, &Vec::from_iter(ids)).await?;
+        Ok(stops.into_iter().map(|stop| (stop.id.clone(), stop)).collect())
     }
 
     /// The stops with these ids, as far as the caller may see them, even if they have been resumed.
@@ -247,6 +248,14 @@ impl ApprovalService {
             failure.log("cannot read the stops yet");
         }
     }
+}
+
+/// The workspaces in which the caller may resume. A distrusted admin keeps the role, but not this.
+fn resume_scope(caller: &Caller, namespace: &Namespace) -> Option<Scope> {
+    if caller.policy().people().distrusted.contains(caller.principal()) {
+        return None;
+    }
+    caller.scope_for(Rpc::Resume, namespace)
 }
 
 /// Commits a stop or resume. Retries if another transaction holds the log's lock, because nothing

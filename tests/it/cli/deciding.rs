@@ -370,7 +370,8 @@ async fn no_line_is_wider_than_the_terminal() {
 
 #[tokio::test]
 async fn a_person_stops_and_resumes_from_a_terminal() {
-    let Fixture { server, .. } = Fixture::new().await;
+    let Fixture { server, admin, .. } = Fixture::new().await;
+    admin.put_workspace("w1", "").await.unwrap();
     let alice = Person::of("alice", server.address);
     assert_eq!(alice.runs(&["stops"]).await.out, "nothing is stopped in the namespace default\n");
 

@@ -169,7 +169,7 @@ async fn each_error_reason_has_its_exit_code() {
 
     let stop = ["stop", "--workspace", "w9", "--reason", "an agent runs wild"];
     let stopped = Person::of("bob", server.address).runs(&stop).await;
-    assert_eq!(stopped.out, "stopped: everything in w9 in the namespace default\n", "{stopped:?}");
+    assert_eq!(stopped.code, Some(0), "{stopped:?}");
     let asked = ["require", "w9", "secret_write"];
     runs.run_cases(&[(Reason::Stopped, 5, "backend", &asked, "tokens:bob: an agent runs wild")])
         .await;

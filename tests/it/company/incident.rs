@@ -230,8 +230,8 @@ async fn stop_page_offers_a_teams_own_workspace() {
     phone.see("You can stop payments").await;
     phone.open(&company.url("/stop")).await;
     phone.picture("company-stop").await;
+    phone.press("link", "Everything that I can stop").await;
     phone.run("await page.getByLabel('Reason for stopping').fill('injected')").await;
-    phone.press("button", "Continue").await;
     phone.press("button", "Stop").await;
     phone.see("Stopped:").await;
     assert_eq!(company.caller(PRIYA).await.stops().await[0].workspace_id, "payments");

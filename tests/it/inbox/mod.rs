@@ -26,6 +26,7 @@ mod recipes;
 mod revoked_before;
 mod search;
 mod sessions;
+mod stopping;
 mod uuids;
 mod wording;
 

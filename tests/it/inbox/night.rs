@@ -149,6 +149,7 @@ async fn every_page_fits_its_screen() {
         "/".to_owned(),
         "/history".to_owned(),
         "/stop".to_owned(),
+        "/stops".to_owned(),
         "/stop/check?requester=cleanup-agent".to_owned(),
         format!("/?namespace={namespace}"),
         format!("/review?approval={}", pages[..3].join("&approval=").replace("/approvals/", "")),
@@ -215,7 +216,7 @@ async fn request_page_shows_the_summary_before_the_details() {
         "Approve all 2",
     ];
     check(&alice.read(&several.replace("/approvals/", "")).await, &titles, &[]);
-    check(&alice.read("/stop").await, &["Requester", "Reason for resuming"], &[]);
+    check(&alice.read("/stops").await, &["Active stops", "Resume"], &[]);
     site.ask(in_namespace("an-organisation-with-a-long-name", request("w1", "delete_workspace")))
         .await;
     check(
@@ -315,14 +316,15 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     let other = site.request("w2", "delete_workspace").await;
 
     site.log_in(&mut phone, "alice", "/stop").await;
-    phone.run("await page.getByLabel('Requester').fill('infra-bot')").await;
-    phone.run("await page.getByLabel('Reason for stopping').fill('it runs wild')").await;
+    phone.run("await page.getByText('One requester').click()").await;
+    phone.run("await page.getByLabel('Type a requester').fill('infra-bot')").await;
     phone.press("button", "Continue").await;
     phone.see("Stop infra-bot?").await;
     phone.see_one_request_end().await;
 
+    phone.run("await page.getByLabel('Reason for stopping').fill('it runs wild')").await;
     phone.press("button", "Stop infra-bot").await;
-    phone.see("No other stops are active").await;
+    phone.see("Stopped: infra-bot").await;
     check(&phone.text().await, &["Stop something else"], &["Reason for stopping"]);
 
     site.backend.ask(for_bot).await.unwrap_err();
@@ -339,5 +341,5 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     phone.see("Stop tokens:backend?").await;
     phone.run("await page.getByLabel('Reason').fill('this one, too')").await;
     phone.press("button", "Stop tokens:backend").await;
-    phone.see("Other active stops: infra-bot").await;
+    phone.see("Show all 2 stops").await;
 }

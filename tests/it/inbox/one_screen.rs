@@ -162,7 +162,11 @@ async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
         site.ask(request_with("w1", "upload", context)).await;
     }
     // The preview of a stop counts them all, but lists only the newest.
-    check(&alice.read("/stop/check").await, &["62 open", "Only the newest are listed"], &[&urgent]);
+    check(
+        &alice.read("/stop/check").await,
+        &["62 open", "Some of what will be cancelled"],
+        &[&urgent],
+    );
 }
 
 #[tokio::test]

@@ -327,13 +327,13 @@ async fn approver_stops_and_resumes_everything() {
     site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.press("link", "Stop").await;
-    phone.run("await page.getByLabel('Reason for stopping').fill('an agent runs wild')").await;
-    phone.press("button", "Continue").await;
+    phone.press("link", "Everything that I can stop").await;
     phone.see("Stop everything?").await;
     phone.see_one_request_end().await;
     phone.check().await;
+    phone.run("await page.getByLabel('Reason for stopping').fill('an agent runs wild')").await;
     phone.press("button", "Stop everything").await;
-    phone.see("Resume everything").await;
+    phone.see("Stopped: everything").await;
     phone.check().await;
     let refused = site.backend.ask(request("w1", "unlisted")).await.unwrap_err();
     assert!(refused.message().contains("corp:alice: an agent runs wild"), "{refused:?}");
@@ -347,10 +347,11 @@ async fn approver_stops_and_resumes_everything() {
     phone.open(&site.url(&format!("/approvals/{approval}"))).await;
     phone.see("Stopped: everything").await;
     let mut desk = Browser::new(DESKTOP).await;
-    site.log_in(&mut desk, "bob", "/stop").await;
+    site.log_in(&mut desk, "bob", "/stops").await;
+    desk.press("link", "Resume everything").await;
     desk.run("await page.getByLabel('Reason for resuming').fill('it is off')").await;
     desk.press("button", "Resume everything").await;
-    desk.run("await page.getByText('Resume everything').waitFor({ state: 'detached' })").await;
+    desk.see("Resumed: everything").await;
     phone.run("await page.getByText('Stopped: ').waitFor({ state: 'detached' })").await;
     site.backend.ask(request("w1", "unlisted")).await.unwrap();
 }
@@ -365,9 +366,9 @@ async fn page_offers_no_resume_during_a_restore() {
     let store = site.database.owners_store();
     store.stop_namespaces(&[Namespace::default_namespace()], &owner, &reason).await.unwrap();
     site.backend.until_refused().await;
-    site.log_in(&mut phone, "alice", "/stop").await;
+    site.log_in(&mut phone, "alice", "/stops").await;
     phone.see("once the operator has completed the restore").await;
-    assert!(!phone.text().await.contains("Reason for resuming"));
+    assert!(!phone.text().await.contains("Resume"));
 }
 
 #[tokio::test]

@@ -243,17 +243,17 @@ async fn resuming_a_stop_can_need_a_fresh_login() {
     site.request("w1", "wipe").await;
 
     site.log_in(&mut browser, "alice", "/").await;
-    browser.open(&site.url("/stop")).await;
+    browser.open(&site.url("/stop/check")).await;
     browser.run("await page.getByLabel('Reason for stopping').fill('an agent runs wild')").await;
-    browser.press("button", "Continue").await;
     browser.press("button", "Stop everything").await;
-    browser.see_one_request_end().await;
 
+    browser.press("link", "Show this stop").await;
+    browser.press("link", "Resume everything").await;
     browser.press("link", "Sign in again to resume").await;
     browser.press("link", "Log in as bob").await;
     browser.run("await page.getByLabel('Reason for resuming').fill('it is off')").await;
     browser.press("button", "Resume everything").await;
-    browser.see("Nothing stops yet").await;
+    browser.see("Resumed: everything").await;
 }
 
 #[tokio::test]

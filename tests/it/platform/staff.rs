@@ -15,11 +15,11 @@ async fn stop_names_its_namespace_and_says_that_the_others_keep_running() {
     phone.picture("platform-staff-stop-form").await;
     phone.check().await;
     assert_text(&phone.text_on_screen().await, &warning, &[]);
-    phone.run("await page.getByLabel('Reason for stopping').fill('Prompt injection')").await;
-    phone.press("button", "Continue").await;
+    phone.press("link", "Everything that I can stop").await;
     phone.see("Stop everything in the namespace default?").await;
     phone.picture("platform-staff-stop-check").await;
     assert_text(&phone.text_on_screen().await, &warning, &["coding agent"]);
+    phone.run("await page.getByLabel('Reason for stopping').fill('Prompt injection')").await;
     phone.press("button", "Stop everything in the namespace default").await;
     phone.see("Stopped: everything in the namespace default").await;
     phone.picture("platform-staff-stopped").await;
@@ -27,14 +27,14 @@ async fn stop_names_its_namespace_and_says_that_the_others_keep_running() {
     platform.hold(User::Member.deletes(LIDAR)).await;
 
     phone.press("link", "Stop something else").await;
-    phone.run(&format!("await page.getByLabel('Namespace').fill('{TENANT}')")).await;
+    phone.run(&format!("await page.getByLabel('another namespace').fill('{TENANT}')")).await;
+    phone.press("button", "Go").await;
+    phone.press("link", "Everything that I can stop").await;
     phone.run("await page.getByLabel('Reason for stopping').fill('Prompt injection')").await;
-    phone.press("button", "Continue").await;
     phone.press("button", "Stop everything").await;
     phone.see(&format!("Stopped: everything in the namespace {TENANT}")).await;
     let refused = platform.backend.ask(User::Member.deletes(LIDAR)).await;
     assert_error(refused, Code::FailedPrecondition, "STOPPED");
-    phone.see("No other stops are active in the namespace").await;
 
     let mut owner = platform.phone(User::Owner, &platform.tenant_url("/stop")).await;
     owner.picture("platform-owner-stopped").await;

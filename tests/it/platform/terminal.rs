@@ -117,7 +117,7 @@ async fn stop_of_a_name_or_a_short_id_fails_but_blocks_that_id() {
         let ran =
             owner.runs(&["stop", "-r", "help", "--namespace", TENANT, "--workspace", typed]).await;
         assert_eq!(ran.code, Some(1), "{ran:?}");
-        assert_eq!(ran.out.as_str(), "", "{ran:?}");
+        assert!(ran.out.starts_with("stop matches nobody so far"), "{ran:?}");
         assert_text(&ran.err, &["is NOT stopped", VISION, "approvalctl resume"], &[]);
         let refused = platform.backend.ask(User::Member.deletes(typed)).await;
         assert_error(refused, Code::FailedPrecondition, "STOPPED");

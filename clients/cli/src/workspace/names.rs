@@ -1,6 +1,9 @@
 //! Display names beside ids, and ids for somebody who has typed a display name.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use approval_api::escape::quoted;
 use approval_client::proto::{Approval, Stop, Workspace};
@@ -39,6 +42,10 @@ impl WorkspaceNames {
             return Self::default();
         }
         Self(authority.first_workspaces(MAX_SEARCHED_WORKSPACES).await.unwrap_or_default())
+    }
+
+    pub(crate) fn ids(&self) -> BTreeSet<String> {
+        self.0.iter().map(|one| one.id.clone()).collect()
     }
 
     /// `w1 (Payments)`.

@@ -14,6 +14,7 @@ pub mod quorum;
 pub mod series;
 pub mod stop;
 pub mod stop_limit;
+pub mod stop_match;
 pub mod stop_visibility;
 pub mod transition;
 pub mod tree;

@@ -30,6 +30,11 @@ impl Stop {
                     .is_some_and(|own| own.as_str().eq_ignore_ascii_case(stopped.as_str())))
     }
 
+    /// Whether it names a workspace or a requester, and so may have a typo.
+    pub fn has_name(&self) -> bool {
+        !self.is_everywhere() || self.requester.is_some()
+    }
+
     /// Whether a restore created it. It covers the whole namespace, and only the schema's owner may
     /// resume it: everybody else's roles may depend on the backup's old tree.
     pub fn is_from_restore(&self) -> bool {

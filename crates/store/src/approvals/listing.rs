@@ -5,6 +5,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
     ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, case_fold::fold, period::Period,
+    stop::Stop,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -68,6 +69,11 @@ impl Selection {
             (asked, false) => Self::These(asked.to_vec()),
             (asked, true) => Self::Below(asked.to_vec()),
         }
+    }
+
+    /// The workspaces that a stop covers.
+    pub fn of_stop(stop: &Stop) -> Self {
+        if stop.is_everywhere() { Self::All } else { Self::Below(vec![stop.workspace_id.clone()]) }
     }
 }
 
@@ -140,6 +146,21 @@ impl Store {
         let deleted_until = log.floor_time.filter(|time| filter.period.is_cut_by(*time));
         Ok(Page { approvals, uses, rest, log, deleted_until })
     }
+}
+
+/// At most `size` entries of a list without their contexts, and the start of the next page.
+pub(super) async fn scan(
+    on: &Lease,
+    namespace: &Namespace,
+    filter: &Filter,
+    before: Uuid,
+    size: usize,
+) -> Result<(Vec<ListedApproval>, Option<Uuid>), StoreError> {
+    let ScanResult { mut listed, searched_to } =
+        PageScan { on, namespace, filter }.find(before, size).await?;
+    listed.truncate(size);
+    let rest = listed.get(size - 1).map(|last| last.id).or(searched_to);
+    Ok((listed, rest))
 }
 
 /// The complete approvals and budget uses, each newest first, in one round trip.

@@ -30,6 +30,7 @@ pub mod listing;
 pub(super) mod locks;
 pub(super) mod newest;
 pub(super) mod pending;
+pub mod requesters;
 pub(super) mod sizes;
 pub mod stats;
 pub mod uses;
@@ -81,6 +82,17 @@ impl Store {
     ) -> Result<Option<ApprovalView>, StoreError> {
         let lease = self.lookup_connection().await?;
         Ok(find(&lease, &[(namespace.clone(), id)], ReadLimit::NONE).await?.into_values().next())
+    }
+
+    /// The approvals with these ids, newest first.
+    pub async fn approvals_by_id(
+        &self,
+        namespace: &Namespace,
+        ids: &[Uuid],
+    ) -> Result<Vec<ApprovalView>, StoreError> {
+        let keys: Vec<ApprovalKey> = ids.iter().map(|id| (namespace.clone(), *id)).collect();
+        let lease = self.reading_connection().await?;
+        Ok(find(&lease, &keys, ReadLimit::NONE).await?.into_values().rev().collect())
     }
 
     /// An approval, and its workspace with the ancestors, in one round trip.

@@ -20,10 +20,6 @@ use super::{
     Lease, Store, StoreError, client::rows::Columns, log::append::LockedLog, removed_passkeys,
 };
 
-/// How many pages of approvals or budget uses are searched. For larger pages, the planner may
-/// sort all approvals of the namespace.
-const MAX_SCANNED_PAGES: usize = 20;
-
 /// The length to which reasons are cut where a server may read any number of them.
 const CUT_REASON_CHARS: i32 = 200;
 
@@ -83,6 +79,7 @@ mod covering;
 mod create;
 mod for_tree_changes;
 pub mod list;
+mod matching;
 pub mod restore;
 
 pub(crate) const ALL: &str =
@@ -114,23 +111,6 @@ SELECT /* ended_since() */ e.approval_id FROM (
     WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000
 ) AS e
 WHERE e.type = 'CANCELLED' AND e.cancellation ->> 'id' = $2::uuid::text";
-
-const REQUESTERS: &str = "\
-SELECT /* has_asked() */ a.id, a.requested_by, a.requester_alias, a.on_behalf_of
-FROM approval_authority.approvals AS a
-WHERE a.namespace = $1 AND a.id < $2 ORDER BY a.namespace DESC, a.id DESC LIMIT 500";
-
-/// The users of some budgets, newest first. The workspace is known until retention deletes the
-/// event.
-const BUDGET_USERS: &str = "\
-SELECT /* has_budget_use() */ u.revision, u.principal, u.on_behalf_of,
-    (
-        SELECT e.workspace_id FROM approval_authority.events AS e
-        WHERE e.namespace = u.namespace AND e.revision BETWEEN u.revision AND u.revision
-        ORDER BY e.namespace, e.revision LIMIT 1
-    ) AS workspace_id
-FROM approval_authority.budget_uses AS u
-WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
 
 /// This statement is not cached: a plan that was made for an empty table does not use the primary
 /// key.
@@ -235,66 +215,6 @@ impl Store {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(ENDED, &[&namespace.as_str(), id]).await?;
         rows.iter().map(|row| Columns::of(row).get("approval_id")).collect()
-    }
-
-    /// Whether a matching requester occurs among the newest approvals.
-    pub async fn has_asked(
-        &self,
-        namespace: &Namespace,
-        matches: impl Fn(&Actor, Option<&OnBehalfOf>) -> bool,
-    ) -> Result<bool, StoreError> {
-        let mut before = Uuid::max();
-        for _ in 0..MAX_SCANNED_PAGES {
-            let lease = self.reading_connection().await?;
-            let rows = lease.rows(REQUESTERS, &[&namespace.as_str(), &before]).await?;
-            if rows.is_empty() {
-                break;
-            }
-            for row in &rows {
-                let columns = Columns::of(row);
-                before = columns.get("id")?;
-                let principal = columns.parse("requested_by", Principal::parse)?;
-                let requester = Actor {
-                    principal,
-                    alias: columns.parse_optional("requester_alias", Alias::parse)?,
-                };
-                let name =
-                    Some(columns.get("on_behalf_of")?).filter(|name: &&str| !name.is_empty());
-                if matches(&requester, name.map(OnBehalfOf::stored).as_ref()) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
-
-    /// Whether one of the newest budget uses matches. `matches` gets the requester, its
-    /// `on_behalf_of`, and the workspace if that is still known.
-    pub async fn has_budget_use(
-        &self,
-        namespace: &Namespace,
-        matches: impl Fn(&Actor, Option<&OnBehalfOf>, Option<&str>) -> bool,
-    ) -> Result<bool, StoreError> {
-        let mut before = i64::MAX;
-        for _ in 0..MAX_SCANNED_PAGES {
-            let lease = self.reading_connection().await?;
-            let rows = lease.rows(BUDGET_USERS, &[&namespace.as_str(), &before]).await?;
-            if rows.is_empty() {
-                break;
-            }
-            for row in &rows {
-                let columns = Columns::of(row);
-                before = columns.get("revision")?;
-                let requester =
-                    Actor { principal: columns.parse("principal", Principal::parse)?, alias: None };
-                let on_behalf_of =
-                    columns.get::<Option<&str>>("on_behalf_of")?.map(OnBehalfOf::stored);
-                if matches(&requester, on_behalf_of.as_ref(), columns.get("workspace_id")?) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
     }
 
     /// [`Error::LogLocked`] if another transaction holds the lock for too long.

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_api::{
-    names::{Alias, Namespace},
-    proto,
-};
+use approval_api::names::{Alias, Namespace};
 use approval_core::error::Error;
 use approval_service::{
     extension::{
@@ -37,8 +34,8 @@ use crate::{
     form::{NamespaceField, Query},
     view::{
         approval::card::MAX_REVIEW_REQUESTS,
-        layout::{ActiveStop, Layout, Problem},
-        text,
+        layout::{Layout, Problem},
+        stops::Banner,
     },
 };
 
@@ -69,9 +66,8 @@ pub(crate) struct CurrentUser {
     pub(crate) turns: TurnQueue,
     session: Session,
     sign_in: SignIn,
-    /// The namespace's stops that the person may see, each with its workspace for a sentence.
-    /// [`Self::begin_page`] reads them, so that no form waits for them before it commits.
-    stops: OnceCell<Vec<(proto::Stop, String)>>,
+    /// [`Self::begin_page`] reads it, so that no form waits for the stops before it commits.
+    banner: OnceCell<Banner>,
 }
 
 impl CurrentUser {
@@ -83,8 +79,7 @@ impl CurrentUser {
             call.keep_turn(self.turns.turn().await);
         }
         // Boxed, because many handlers' futures would contain this one.
-        Box::pin(self.stops.get_or_init(|| visible_stops(inbox, &self.caller, &self.namespace)))
-            .await;
+        Box::pin(self.banner.get_or_init(|| inbox.banner(&self.caller, &self.namespace))).await;
     }
 
     /// The same person, in the namespace of a form.
@@ -96,8 +91,8 @@ impl CurrentUser {
         match field.parse() {
             Ok(namespace) if namespace == self.namespace => Ok(self),
             Ok(namespace) => {
-                let is_page = self.stops.initialized();
-                let user = Self { namespace, stops: OnceCell::new(), ..self };
+                let is_page = self.banner.initialized();
+                let user = Self { namespace, banner: OnceCell::new(), ..self };
                 if is_page {
                     user.begin_page(inbox).await;
                 }
@@ -115,18 +110,14 @@ impl CurrentUser {
         let layout =
             Layout::new(title.into(), current_path, self.name(), &self.namespace, has_several);
 
-        let mut stops = Vec::new();
-        for (stop, workspace) in self.stops.get().into_iter().flatten() {
-            stops.push(ActiveStop::new(stop, layout.stop_target(workspace, &stop.requester)));
-        }
-
+        let banner = self.banner.get().cloned().unwrap_or_default();
         let observed_backends = match self.caller.scope_for(Rpc::ListApprovals, &self.namespace) {
             Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
             None => Vec::new(),
         };
         let principal = self.caller.principal().to_string();
         let has_passkeys = self.has_passkey();
-        Layout { principal, stop, stops, observed_backends, has_passkeys, ..layout }
+        Layout { principal, stop, banner, observed_backends, has_passkeys, ..layout }
     }
 
     /// The error page for a failed call.
@@ -178,12 +169,8 @@ impl CurrentUser {
         self.logged_in_for(|page| is_page_of(page, &self.namespace, ids))
     }
 
-    /// The caller for resuming stops. Its fresh login counts only if it was made for the stop page.
-    pub(crate) fn resuming_stops(&self) -> Caller {
-        self.logged_in_for(|page| page == link("/stop", &self.namespace, &[]))
-    }
-
-    fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
+    /// The caller, with their login time only if they signed in for a page that `is_this` accepts.
+    pub(crate) fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
         let is_for_it = self.session.login_for.as_deref().is_some_and(is_this);
         let login_time = if is_for_it { self.caller.login_time() } else { None };
         self.sign_in.logged_in_at(self.caller.clone(), login_time)
@@ -249,48 +236,13 @@ impl CurrentUser {
             turns,
             session,
             sign_in: inbox.sign_in.clone(),
-            stops: OnceCell::new(),
+            banner: OnceCell::new(),
         };
         if is_page {
             user.begin_page(inbox).await;
         }
         Ok(user)
     }
-}
-
-/// The active stops that the person may see. Empty if the database is down, because the page itself
-/// reports that error.
-async fn visible_stops(
-    inbox: &Inbox,
-    caller: &Caller,
-    namespace: &Namespace,
-) -> Vec<(proto::Stop, String)> {
-    let stops = inbox.service.cached_stops(caller, namespace).await.unwrap_or_default();
-    let ids: Vec<&str> = stops.iter().map(|stop| stop.workspace_id.as_str()).collect();
-    let names = inbox.service.workspace_names(caller, namespace, &ids).await;
-    let scope = caller.scope_for(Rpc::ListWorkspaces, namespace);
-    let roots = scope.as_ref().and_then(|scope| scope.roots());
-
-    let mut visible = Vec::new();
-    for stop in stops {
-        let id = &stop.workspace_id;
-        let may_be_ancestor = !id.is_empty()
-            && roots.is_some_and(|roots| roots.iter().all(|root| root.as_str() != id.as_str()));
-        let workspace = match &names {
-            _ if stop.workspace_unregistered() => {
-                format!("{} {}", text::name(id), approval_display::UNREGISTERED_NOTE)
-            }
-            Ok(names) if names.contains(id) => text::workspace(id, names.get(id)),
-            // The person may not know the name of an ancestor.
-            Ok(_) if may_be_ancestor => {
-                format!("{} (above your workspaces)", text::short_workspace_id(id))
-            }
-            // An unknown id stays whole, because it may have a typo.
-            Ok(_) | Err(_) => text::name(id),
-        };
-        visible.push((stop, workspace));
-    }
-    visible
 }
 
 /// Whether `page` is the page of an approval, or a summary page that includes these approvals. The

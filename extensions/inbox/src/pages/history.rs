@@ -48,18 +48,18 @@ const STATES: [ApprovalState; 7] = [
     ApprovalState::Cancelled,
 ];
 
-enum HistoryRow {
+pub(super) enum HistoryRow {
     Approval(Box<Row>),
     BudgetUse(Box<BudgetUseRow>),
 }
 
 /// The rows of one UTC day, each with the time of its request.
-struct Day {
-    heading: String,
-    rows: Vec<(Timestamp, HistoryRow)>,
+pub(super) struct Day {
+    pub(super) heading: String,
+    pub(super) rows: Vec<(Timestamp, HistoryRow)>,
 }
 
-fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
+pub(super) fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
     let mut days: Vec<Day> = Vec::new();
     for (_, row) in rows {
         let time = match &row {
@@ -188,7 +188,7 @@ async fn render_page(
 }
 
 /// The approvals and the budget uses with their ids, newest first.
-async fn history_rows(
+pub(super) async fn history_rows(
     inbox: &Inbox,
     user: &CurrentUser,
     found: &Page,

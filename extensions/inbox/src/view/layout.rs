@@ -13,7 +13,7 @@ use axum::{
 use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 
-use super::text;
+use super::{stops::Banner, text};
 
 /// The header of a page.
 #[derive(Default)]
@@ -33,33 +33,12 @@ pub(crate) struct Layout {
     pub(crate) stop: String,
     /// Whether the person signed in with a passkey, and so has a list of them.
     pub(crate) has_passkeys: bool,
-    /// What is stopped.
-    pub(crate) stops: Vec<ActiveStop>,
+    pub(crate) banner: Banner,
     /// The backends whose requests pass without an approval.
     pub(crate) observed_backends: Vec<String>,
     /// The namespace, unless it is the default and the person has no other.
     pub(crate) namespace: String,
     pub(crate) has_several_namespaces: bool,
-}
-
-pub(crate) struct ActiveStop {
-    pub(crate) stop: proto::Stop,
-    /// See [`Layout::stop_target`].
-    pub(crate) target: String,
-    pub(crate) line: display::StatusLine,
-}
-
-impl ActiveStop {
-    pub(crate) fn new(stop: &proto::Stop, target: String) -> Self {
-        let line = display::StatusLine {
-            word: "stopped",
-            by: display::Actor::of_stop(stop),
-            time: stop.stop_time,
-            note: String::new(),
-            reason: stop.reason.clone(),
-        };
-        Self { stop: stop.clone(), target, line }
-    }
 }
 
 impl Layout {
@@ -82,38 +61,11 @@ impl Layout {
             current_path,
             stop: String::new(),
             has_passkeys: false,
-            stops: Vec::new(),
+            banner: Banner::default(),
             observed_backends: Vec::new(),
             has_several_namespaces,
             namespace: if is_implied { String::new() } else { namespace.to_string() },
         }
-    }
-
-    /// The object of "Stop" and "Resume", for a [`text::sentence`]: `agent-7 in payments`. See
-    /// [`Self::stop_place`]. An empty `requester` stands for all.
-    pub(crate) fn stop_target(&self, workspace: &str, requester: &str) -> String {
-        let who = match requester {
-            "" => "everything".to_owned(),
-            // A requester named "everything" must not look like a stop of everything.
-            _ if requester.eq_ignore_ascii_case("everything") => {
-                format!("the requester {}", text::name(requester))
-            }
-            _ => text::name(requester),
-        };
-        who + &self.stop_place(workspace)
-    }
-
-    /// ` in payments in the namespace acme`. `workspace` is already formatted, or empty for all.
-    /// Without the namespace, a platform's staff would believe that every tenant is stopped.
-    pub(crate) fn stop_place(&self, workspace: &str) -> String {
-        let mut place = String::new();
-        if !workspace.is_empty() {
-            place += &format!(" in {workspace}");
-        }
-        if self.has_several_namespaces {
-            place += &format!(" in the namespace {}", text::name(&self.namespace));
-        }
-        place
     }
 
     /// The header for a signed-in user who may not see any list.

@@ -6,4 +6,5 @@ pub(super) mod controls;
 pub(super) mod layout;
 pub(super) mod list;
 pub(super) mod request;
+pub(super) mod stops;
 pub(super) mod text;

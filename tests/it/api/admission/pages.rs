@@ -68,9 +68,12 @@ async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
         ("/challenge/{form}", form, Some(Emergency), 404),
         ("/stop", None, Some(Emergency), 200),
         ("/stop/check", None, Some(Emergency), 200),
-        ("/stop/check", form, Some(Emergency), 200),
         ("/stop", form, Some(Emergency), 409),
-        ("/resume", form, Some(Emergency), 409),
+        ("/stopped", None, Some(Emergency), 404),
+        ("/stop/runs", None, Some(Read), 404),
+        ("/stops", None, Some(Emergency), 200),
+        ("/resume", None, Some(Emergency), 404),
+        ("/resume", form, Some(Emergency), 404),
     ];
     assert_eq!(signed_in_paths(), rows.map(|(path, ..)| path), "every route needs a row");
 
@@ -297,7 +300,7 @@ async fn body_that_never_ends_holds_no_turn_and_times_out() {
     let site = Site::of(&fixture).await;
     let headers = "cookie: __Host-session=alice\r\nauthorization: Bearer alice-token-for-tests\r\n\
                    content-type: application/json\r\ncontent-length: 50000\r\n";
-    let mut form = send_head(site.address, "POST /stop/check", headers).await;
+    let mut form = send_head(site.address, "POST /stop", headers).await;
     let line = format!("POST {}", Rpc::ListApprovals.path());
     let mut call = send_head(fixture.server.address, &line, headers).await;
 

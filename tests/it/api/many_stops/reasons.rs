@@ -50,7 +50,7 @@ async fn list_and_owners_command_show_the_complete_reason() {
 }
 
 #[tokio::test]
-async fn banner_has_the_complete_reason_only_on_the_stop_page() {
+async fn complete_reason_is_only_in_the_list_of_stops() {
     let fixture = Fixture::start_with(|server| server.inbox()).await;
     let site = Site::of(&fixture).await;
     let reason = long_reason("end");
@@ -58,23 +58,23 @@ async fn banner_has_the_complete_reason_only_on_the_stop_page() {
     stop_with_reason(&fixture.alice, "", &reason).await.unwrap();
 
     assert!(page(&site, "/").await.contains(&format!(">{}<", cut_reason())));
-    assert!(page(&site, "/stop").await.contains(&reason));
+    assert!(page(&site, "/stops").await.contains(&reason));
 }
 
 #[tokio::test]
-async fn stop_page_links_to_the_complete_reasons_beyond_the_newest_50() {
+async fn list_of_stops_has_pages_of_50() {
     let fixture = Fixture::start_with(|server| server.inbox()).await;
     let site = Site::of(&fixture).await;
     let reason = long_reason("oldest");
-    let oldest = stop_with_reason(&fixture.alice, "", &reason).await.unwrap();
+    stop_with_reason(&fixture.alice, "", &reason).await.unwrap();
     for number in 0..50 {
         stop_with_reason(&fixture.alice, "", &long_reason(&number.to_string())).await.unwrap();
     }
 
-    let first_page = page(&site, "/stop").await;
+    let first_page = page(&site, "/stops").await;
 
-    let link = format!("/stop?stop={}", oldest.id);
+    let link = "/stops?skip=50";
     assert!(!first_page.contains(&reason));
     assert!(first_page.contains(&format!("href=\"{link}\"")));
-    assert!(page(&site, &link).await.contains(&reason));
+    assert!(page(&site, link).await.contains(&reason));
 }

@@ -54,7 +54,7 @@ async fn stop_response_counts_cancelled_requests_and_warns_of_unknown_names() {
 
     for (workspace, requester, cancelled_count, warning) in [
         ("", "agnet-7", 0, UNKNOWN_REQUESTER),
-        ("w1", "agnet-7", 0, UNKNOWN_REQUESTER),
+        ("w1", "agnet-7", 0, &format!("{UNKNOWN_REQUESTER} in this workspace")),
         ("W1", "", 0, UNKNOWN_WORKSPACE),
         ("paymnets", "kim", 0, UNKNOWN_WORKSPACE),
         ("w1", "sam", 2, ""),
@@ -64,6 +64,7 @@ async fn stop_response_counts_cancelled_requests_and_warns_of_unknown_names() {
 
         assert_eq!(response.cancelled_count, Some(cancelled_count), "{workspace} {requester}");
         assert_eq!(response.warning, warning, "{workspace} {requester}");
+        assert_eq!(response.matches_nobody, Some(!warning.is_empty()), "{workspace} {requester}");
         database.until_swept().await;
     }
 

@@ -42,8 +42,8 @@ async fn one_tap_confirms_and_decides() {
     phone.press("button", "Approve all 2").await;
     phone.see("2 of 2 decisions recorded").await;
 
-    site.process.caller("alice").await.stop("", "").await.unwrap();
-    phone.open_until(&site.url("/stop"), "Reason for resuming").await;
+    let stop = site.process.caller("alice").await.stop("", "").await.unwrap();
+    phone.open_until(&site.url(&format!("/resume?stop={stop}")), "Reason for resuming").await;
     phone.run("await page.getByLabel('Reason for resuming').fill('all is well')").await;
     phone.press("button", "Resume").await;
     phone.run("await page.getByText('Reason for resuming').waitFor({ state: 'detached' })").await;

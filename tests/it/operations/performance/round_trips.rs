@@ -62,11 +62,15 @@ const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/passkeys", "maria", "/passkeys", 2),
     ("/stop", "maria", "/stop", 1),
     ("/stop/check", "maria", "/stop/check?workspace=tree", 8),
+    ("/stopped", "maria", "/stopped?stop={stop}", 8),
+    ("/stop/runs", "maria", "/stop/runs?stop={stop}", 8),
+    ("/stops", "maria", "/stops", 1),
+    ("/resume", "maria", "/resume?stop={stop}", 4),
 ];
 
 /// Forms, passkey prompts, and the stream of changes.
-const ROUTES_WITHOUT_A_PAGE: [&str; 6] =
-    ["/decide", "/change", "/resume", "/challenge/decide", "/challenge/{form}", "/changes"];
+const ROUTES_WITHOUT_A_PAGE: [&str; 5] =
+    ["/decide", "/change", "/challenge/decide", "/challenge/{form}", "/changes"];
 
 const PEOPLE: &str = r#"
 [[bindings]]
@@ -96,7 +100,7 @@ struct Site {
     inbox_url: String,
     client: Client,
     /// The placeholders of the tables, and their approvals.
-    ids: [(&'static str, String); 3],
+    ids: [(&'static str, String); 4],
 }
 
 impl Site {
@@ -207,12 +211,15 @@ async fn sign_in(database: &Database, person: &str) {
     logins.begin_session(&hash, &session).await.unwrap();
 }
 
-/// Two pending requests, a used one and a budget's use, all in the subtree.
-async fn add_requests(server: &Process) -> [(&'static str, String); 3] {
+/// A resumed stop, two pending requests, a used one and a budget's use, all in the subtree.
+async fn add_requests(server: &Process) -> [(&'static str, String); 4] {
     let admin = server.caller("admin").await;
     for (workspace, parent) in [("tree", ""), ("w1", "tree"), ("w2", "tree")] {
         admin.put_named(workspace, parent, &workspace.to_uppercase()).await;
     }
+
+    let stop = server.caller("alice").await.stop("tree", "").await.unwrap();
+    admin.resume(&stop).await.unwrap();
 
     let backend = server.caller("backend").await;
     let deletion = request("w1", "delete_workspace");
@@ -223,7 +230,7 @@ async fn add_requests(server: &Process) -> [(&'static str, String); 3] {
 
     let repeated = backend.require_pending(deletion).await.id;
     let first = backend.require_pending(request("w2", "delete_workspace")).await.id;
-    [("{used}", used), ("{repeated}", repeated), ("{first}", first)]
+    [("{used}", used), ("{repeated}", repeated), ("{first}", first), ("{stop}", stop)]
 }
 
 #[test]

@@ -14,17 +14,14 @@ use std::{
 use approval_api::names::{Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::{
     approval::{
-        ApprovalView, Operation, Proxied,
+        Operation, Proxied,
         people::{Actor, People},
         stop::Stop,
         stop_limit::check_sweep_backlog,
     },
     error::Error,
 };
-use approval_store::{
-    CONNECTION_OUTAGE, Store, StoreError,
-    approvals::listing::{Filter, Selection},
-};
+use approval_store::{CONNECTION_OUTAGE, Store, StoreError, approvals::listing::Selection};
 use futures_util::TryFutureExt;
 use nix::time::ClockId;
 use tokio::{
@@ -32,7 +29,6 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout_at},
 };
-use uuid::Uuid;
 
 use self::cache::StopCache;
 pub use self::{
@@ -358,33 +354,10 @@ async fn sweep(
     executor
         .cancel_open(
             &stop.namespace,
-            workspaces_of(stop),
+            Selection::of_stop(stop),
             |approval| stop.applies_to_request(approval, people) && stop.cancels(approval),
             &stop.cancel_command(),
         )
         .await?;
     Ok(store.mark_stop_swept(stop).await?)
-}
-
-fn workspaces_of(stop: &Stop) -> Selection {
-    if stop.is_everywhere() {
-        Selection::All
-    } else {
-        Selection::Below(vec![stop.workspace_id.clone()])
-    }
-}
-
-/// A page of the open approvals that a stop applies to, newest first, and the start of the next
-/// page.
-pub async fn open_approvals(
-    store: &Store,
-    stop: &Stop,
-    people: &People,
-    before: Option<Uuid>,
-    size: usize,
-) -> Result<(Vec<ApprovalView>, Option<Uuid>), StoreError> {
-    let filter = Filter::open_in(workspaces_of(stop));
-    let mut page = store.approvals(&stop.namespace, &filter, before, size).await?;
-    page.approvals.retain(|approval| stop.applies_to_request(approval, people));
-    Ok((page.approvals, page.rest))
 }

@@ -99,6 +99,14 @@ fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec
     lines
 }
 
+/// The signs that a stop may have missed its target.
+#[derive(Clone, Copy)]
+pub(crate) struct StopFindings {
+    /// Whether its workspace is missing from the tree.
+    pub(crate) is_unregistered: bool,
+    pub(crate) matches_nobody: bool,
+}
+
 impl Message {
     /// A message about some approvals, at least one. The most important come first.
     pub(crate) fn about(mut sections: Vec<Section>, public_url: Option<&PublicUrl>) -> Self {
@@ -227,7 +235,7 @@ impl Message {
     /// namespaces of the endpoint.
     pub(crate) fn of_stop(
         event: &StopEvent,
-        workspace_unregistered: bool,
+        findings: StopFindings,
         namespaces: &[Namespace],
         followed: &Selector<Namespace>,
         public_url: Option<&PublicUrl>,
@@ -239,16 +247,18 @@ impl Message {
         };
         let what = display::StopScope {
             namespace,
-            workspace_unregistered,
+            workspace_unregistered: findings.is_unregistered,
             ..display::StopScope::of(&stop)
         }
         .to_string();
 
         let (word, fixed_subject) = if event.resumes {
             // Another stop may still cover the same operations.
-            ("One stop ended", "One stop ended")
+            ("One stop ended".to_owned(), "One stop ended")
+        } else if findings.matches_nobody {
+            (display::capitalised(display::MATCHES_NOBODY), "A stop matches nobody so far")
         } else {
-            ("Stopped", "Operations are stopped")
+            ("Stopped".to_owned(), "Operations are stopped")
         };
 
         let (scope, names, link) = match namespaces {

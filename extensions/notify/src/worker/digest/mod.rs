@@ -9,12 +9,16 @@ use std::{
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{CancelCause, Entry, Event, EventKind, State},
+    approval::{
+        CancelCause, Entry, Event, EventKind, State,
+        stop::{StopEvent, is_everywhere},
+        stop_match::StopMatch,
+    },
     error::Error,
 };
 use approval_service::extension::deliveries::{EndpointLease, Position};
 use jiff::Timestamp;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::{
@@ -29,7 +33,7 @@ use crate::{
     Delays,
     delivery::Backoff,
     endpoint::Channel,
-    formats::message::{Message, Section},
+    formats::message::{Message, Section, StopFindings},
 };
 
 mod reading;
@@ -39,6 +43,9 @@ const MAX_SECTIONS_PER_MESSAGE: usize = 1_000;
 
 /// The maximum total size of their parameters, which are kept only to find outliers.
 const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
+
+/// How long the message about a stop waits to learn whether the stop matches anybody.
+const STOP_MATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The events since the last message.
 #[derive(Default)]
@@ -218,9 +225,10 @@ impl EndpointWorker {
         let event = event.redacted(&logged.path, self.endpoint.roots());
         let is_unregistered =
             self.store.is_unregistered(&source.namespace, &event.workspace_id).await?;
+        let matches_nobody = self.matches_nobody(&event, &namespaces).await;
         let message = Message::of_stop(
             &event,
-            is_unregistered,
+            StopFindings { is_unregistered, matches_nobody },
             &namespaces,
             &self.endpoint.namespaces,
             self.public_url.as_ref(),
@@ -232,6 +240,19 @@ impl EndpointWorker {
         }
         stops.end_turn(&namespaces);
         Ok(sent)
+    }
+
+    /// Whether a new stop of a name in one namespace matches nobody. `false` if the check fails or
+    /// takes long, because the message is urgent.
+    async fn matches_nobody(&self, event: &StopEvent, namespaces: &[Namespace]) -> bool {
+        let [namespace] = namespaces else { return false };
+        if event.resumes || event.requester.is_none() && is_everywhere(&event.workspace_id) {
+            return false;
+        }
+
+        let policy = self.policy.get();
+        let check = self.store.match_stop(namespace, event.stop_id, policy.people());
+        matches!(timeout(STOP_MATCH_TIMEOUT, check).await, Ok(Ok(StopMatch::Nobody(_))))
     }
 
     async fn send_sections(

@@ -1,0 +1,122 @@
+//! The page after a stop. It updates itself if somebody resumes.
+
+use std::sync::Arc;
+
+use approval_core::{approval::stop_match::StopMatch, error::Error};
+use approval_display::{self as display, stop_input::StopInput};
+use approval_service::proto::links::link;
+use askama::Template;
+use axum::{extract::State, http::StatusCode, response::Response};
+use serde::de::IgnoredAny;
+use uuid::Uuid;
+
+use super::{advice::Advice, link_to_stops, runs, stop_ids};
+use crate::{
+    Inbox,
+    auth::current_user::CurrentUser,
+    form::Query,
+    view::{
+        layout::{Layout, Problem, render},
+        stops::{StopLine, all_of, keeps_running},
+        text,
+    },
+};
+
+/// The sentences are for a [`text::sentence`].
+#[derive(Template)]
+#[template(path = "stop_result.html", whitespace = "minimize")]
+struct ResultPage {
+    layout: Layout,
+    changes: String,
+    heading: String,
+    /// Set if none of the active stops matches anybody.
+    advice: Option<Advice>,
+    paragraphs: Vec<String>,
+    runs: String,
+}
+
+pub(crate) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    Query { raw, .. }: Query<IgnoredAny>,
+) -> Result<Response, Problem> {
+    let page = read(&inbox, &user, &stop_ids(&raw))
+        .await
+        .map_err(|error| super::problem(&user, &error))?;
+    Ok(render(StatusCode::OK, &page))
+}
+
+async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultPage, Error> {
+    let CurrentUser { caller, namespace, .. } = user;
+    let details = inbox.service.stop_details(caller, namespace, ids).await?;
+    let states: Vec<bool> = details.iter().map(|one| one.is_active).collect();
+    let stops = details.into_iter().map(|one| one.stop).collect();
+    let lines = inbox.stop_lines(caller, namespace, stops).await;
+    let first = &lines.first().ok_or(Error::StopNotFound)?.stop;
+
+    // Fails for a reader who may see the stops, but could not have created them.
+    let impact = inbox.service.past_impact(caller, namespace, ids).await.unwrap_or_default();
+    let mut stopped = Vec::new();
+    let mut unmatched = Vec::new();
+    let mut resumed = Vec::new();
+    for (line, is_active) in lines.iter().zip(states) {
+        if !is_active {
+            resumed.push(line);
+        } else if line.matches_nobody || impact.matched.is_nobody() {
+            unmatched.push(line);
+        } else {
+            stopped.push(line);
+        }
+    }
+
+    let mut paragraphs = Vec::new();
+    let mut advice = None;
+    let heading = if !stopped.is_empty() {
+        let others = keeps_running(!first.workspace_id.is_empty(), !first.requester.is_empty());
+        let below =
+            if first.workspace_id.is_empty() { "" } else { " That includes the workspaces below." };
+        paragraphs.push(format!("New calls are refused until somebody resumes.{below} {others}"));
+        paragraphs.push(display::past_stop_impact(impact.cancelled));
+        if !unmatched.is_empty() {
+            paragraphs.push(format!(
+                "Also stopped, although it matches nobody so far: {}.",
+                targets(&unmatched)
+            ));
+        }
+        if !resumed.is_empty() {
+            paragraphs.push(format!("Resumed since then: {}.", targets(&resumed)));
+        }
+        format!("Stopped: {}", targets(&stopped))
+    } else if !resumed.is_empty() {
+        paragraphs
+            .push("Somebody has resumed this stop, so it no longer blocks anything.".to_owned());
+        format!("Resumed: {}", targets(&resumed))
+    } else {
+        if let StopMatch::Nobody(unknown) = impact.matched {
+            let input = StopInput {
+                workspace: first.workspace_id.clone(),
+                requester: first.requester.clone(),
+            };
+            let suggestions =
+                inbox.service.stop_suggestions(caller, namespace, &input, unknown).await;
+            advice = Some(Advice::new(user, &input, unknown, &suggestions));
+        }
+        paragraphs
+            .push("The stop stays active, and blocks a future caller that matches it.".to_owned());
+        format!("This {}: {}", display::MATCHES_NOBODY, targets(&unmatched))
+    };
+
+    Ok(ResultPage {
+        layout: user.layout(text::plain(&heading), "/stop"),
+        changes: link("/changes", namespace, &[]),
+        heading,
+        advice,
+        paragraphs,
+        runs: link_to_stops(runs::PATH, namespace, ids),
+    })
+}
+
+fn targets(lines: &[&StopLine]) -> String {
+    let targets: Vec<String> = lines.iter().map(|line| line.target.clone()).collect();
+    all_of(&targets)
+}

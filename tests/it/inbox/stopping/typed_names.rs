@@ -1,0 +1,238 @@
+//! Names as people type and paste them. The page and the terminal get the same inputs.
+
+use reqwest::StatusCode;
+
+use super::{SAM, active_stops, heading, start, submit, text_of};
+use crate::{
+    harness::assert_stopped,
+    inbox::{
+        OidcInbox,
+        reading::{Reader, check},
+    },
+    notify::Endpoint,
+    program::{CommandOutput, Person},
+    receiver::Receiver,
+    requests::{delete_workspace, for_person, ungated},
+};
+
+/// The field, the text as typed, and all names that end up stopped. The last one is what was meant.
+const CORRECTED: [(&str, &str, &[&str]); 10] = [
+    (
+        "requester",
+        "tokens:backend for sam@corp.example",
+        &["tokens:backend for sam@corp.example", SAM],
+    ),
+    ("requester", "mailto:sam@corp.example", &["mailto:sam@corp.example", SAM]),
+    ("requester", "sam@corp.example.", &["sam@corp.example.", SAM]),
+    // The API refuses these spaces, so there is no stop of the text as typed.
+    ("requester", " sam@corp.example ", &[SAM]),
+    (
+        "requester",
+        "tokens:backend for \"Doe, Jane\"",
+        &["tokens:backend for \"Doe, Jane\"", "Doe, Jane"],
+    ),
+    // These are real users.
+    ("requester", "Doe, Jane", &["Doe, Jane"]),
+    ("requester", "all", &["all"]),
+    ("workspace", "payments ", &["payments ", "payments"]),
+    ("workspace", "PAYMENTS", &["PAYMENTS", "payments"]),
+    ("workspace", "payments.", &["payments.", "payments"]),
+];
+
+/// The field, the text as typed, the advice on the page and in the terminal, and the exit code.
+const UNMATCHED: [(&str, &str, &str, &str, i32); 6] = [
+    ("requester", "Everyone", "Stop everything that I can stop", "leave out --requester", 1),
+    ("requester", "*", "Stop everything that I can stop", "leave out --requester", 1),
+    ("requester", "sam, kim", "one after the other", "once for each", 1),
+    (
+        "requester",
+        "sma@corp.example",
+        "Did you mean sam@corp.example?",
+        "Did you mean sam@corp.example?",
+        0,
+    ),
+    ("workspace", "All workspaces", "Stop everything that I can stop", "leave out --workspace", 1),
+    ("workspace", "paymnets", "Did you mean payments?", "Did you mean payments?", 0),
+];
+
+async fn start_with_users() -> OidcInbox {
+    let site = start().await;
+    for person in [SAM, "Doe, Jane", "all"] {
+        site.backend.require_pending(for_person(person, delete_workspace("payments-eu"))).await;
+    }
+    site
+}
+
+fn preview(field: &str, typed: &str) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair(field, typed).finish();
+    format!("/stop/check?{query}")
+}
+
+async fn run_stop(terminal: &Person, field: &str, typed: &str) -> CommandOutput {
+    terminal.runs(&["stop", &format!("--{field}"), typed, "--reason", "it runs wild"]).await
+}
+
+/// Asserts that exactly these names are stopped and that Kim's agent still runs, and resumes them.
+async fn assert_stops_and_resume(site: &OidcInbox, field: &str, names: &[&str]) {
+    let stop_of = |name: &&str| match field {
+        "workspace" => ((*name).to_owned(), String::new()),
+        _ => (String::new(), (*name).to_owned()),
+    };
+    let mut expected: Vec<_> = names.iter().map(stop_of).collect();
+    expected.sort();
+    assert_eq!(active_stops(site).await, expected);
+    site.backend.require_not_gated(for_person("kim", ungated("legal"))).await;
+
+    let admin = site.process.caller("admin").await;
+    for stop in admin.stops().await {
+        admin.resume(&stop.id).await.unwrap();
+    }
+}
+
+async fn assert_blocked(site: &OidcInbox, field: &str, name: &str) {
+    let person = if field == "requester" { name } else { SAM };
+    assert_stopped(site.backend.ask(for_person(person, delete_workspace("payments-eu"))).await);
+}
+
+#[tokio::test]
+async fn terminal_stops_the_name_that_was_meant() {
+    let site = start_with_users().await;
+    let terminal = Person::of("alice", site.process.address);
+
+    for (field, typed, stopped) in CORRECTED {
+        let meant = stopped[stopped.len() - 1];
+
+        let ran = run_stop(&terminal, field, typed).await;
+
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+        check(&ran.out, &["stopped: ", meant], &["matches nobody"]);
+        assert_eq!(ran.err.contains("corrected"), typed != meant, "{ran:?}");
+        assert_blocked(&site, field, meant).await;
+        assert_stops_and_resume(&site, field, stopped).await;
+    }
+}
+
+#[tokio::test]
+async fn page_stops_the_name_that_was_meant() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+
+    for (field, typed, stopped) in CORRECTED {
+        let meant = stopped[stopped.len() - 1];
+
+        let page = olga.read(&preview(field, typed)).await;
+        assert_eq!(submit(&site, &olga, &page, "it runs wild").await.0, StatusCode::SEE_OTHER);
+
+        check(&heading(&page), &["Stop ", meant], &["matches nobody"]);
+        assert_eq!(page.contains("corrected"), typed != meant, "{page}");
+        assert_blocked(&site, field, meant).await;
+        assert_stops_and_resume(&site, field, stopped).await;
+    }
+}
+
+#[tokio::test]
+async fn terminal_says_in_its_headline_that_nobody_matched() {
+    let site = start_with_users().await;
+    let terminal = Person::of("alice", site.process.address);
+
+    for (field, typed, _, advice, code) in UNMATCHED {
+        let ran = run_stop(&terminal, field, typed).await;
+
+        assert_eq!(ran.code, Some(code), "{ran:?}");
+        assert!(ran.out.starts_with("stop matches nobody so far: "), "{ran:?}");
+        assert!(ran.err.contains(advice), "{ran:?}");
+        assert_stops_and_resume(&site, field, &[typed]).await;
+    }
+}
+
+#[tokio::test]
+async fn preview_result_and_banner_say_in_their_headlines_that_nobody_matched() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+    let auditor = Reader::new(&site, "arjun", &["auditors"]).await;
+
+    for (field, typed, advice, ..) in UNMATCHED {
+        let page = olga.read(&preview(field, typed)).await;
+        submit(&site, &olga, &page, "it runs wild").await;
+        let id = site.process.caller("alice").await.stops().await.remove(0).id;
+        let result = format!("/stopped?stop={id}");
+
+        for page in [page, olga.read(&result).await] {
+            check(&heading(&page), &["This stop matches nobody so far", typed], &[]);
+            check(&text_of(&page), &[advice], &["Stopped:"]);
+        }
+        for path in ["/", "/stops", &result] {
+            let text = text_of(&auditor.read(path).await);
+            check(&text, &["Stop matches nobody so far", typed], &["Stopped:", "Did you mean"]);
+        }
+        assert_stops_and_resume(&site, field, &[typed]).await;
+    }
+}
+
+#[tokio::test]
+async fn blank_name_stops_nothing() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+
+    for (field, typed) in
+        [("requester", ""), ("requester", " "), ("workspace", ""), ("workspace", "*")]
+    {
+        let page = olga.read(&preview(field, typed)).await;
+        check(&page, &["This would stop nobody"], &["action=\"/stop\""]);
+    }
+    let ran = run_stop(&Person::of("alice", site.process.address), "requester", " ").await;
+
+    assert_eq!(ran.code, Some(2), "{ran:?}");
+    assert_eq!(active_stops(&site).await, []);
+}
+
+#[tokio::test]
+async fn refused_workspace_is_corrected_within_the_role() {
+    let site = start_with_users().await;
+    site.process.caller("admin").await.put_tree(&[("tree", ""), ("branch", "tree")]).await;
+    let terminal = Person::of("tree-approver", site.process.address);
+    let lead = Reader::new(&site, "leila", &["leads"]).await;
+
+    let ran = run_stop(&terminal, "workspace", "Branch ").await;
+    submit(&site, &lead, &lead.read(&preview("workspace", "payments-eu ")).await, "wild").await;
+
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(run_stop(&terminal, "workspace", "legal ").await.code, Some(5));
+    check(
+        &lead.read(&preview("workspace", "legal ")).await,
+        &["does not allow"],
+        &["action=\"/stop\""],
+    );
+    assert_stops_and_resume(&site, "workspace", &["branch", "payments-eu"]).await;
+}
+
+#[tokio::test]
+async fn suggestions_have_no_names_from_other_teams() {
+    let site = start_with_users().await;
+    site.backend
+        .require_pending(for_person("counsel@corp.example", delete_workspace("legal")))
+        .await;
+    let lead = Reader::new(&site, "leila", &["leads"]).await;
+
+    check(&lead.read("/stop").await, &[SAM], &["counsel", "legal"]);
+    for typed in ["counsle", "mailto:counsel@corp.example", "counsel@corp.example"] {
+        let page = lead.read(&preview("requester", typed)).await;
+        check(&page, &["matches nobody so far"], &["Did you mean", "corrected"]);
+    }
+}
+
+#[tokio::test]
+async fn chat_says_in_its_headline_that_nobody_matched_and_suggests_nothing() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}", chat.address), "");
+    let fixture = endpoint.start().await;
+    fixture.backend.require_pending(for_person(SAM, delete_workspace("w1"))).await;
+    chat.next().await;
+
+    fixture.alice.stop("", "sma@corp.example").await.unwrap();
+    let message = chat.next().await.json().to_string();
+    check(&message, &["Stop matches nobody so far"], &["Stopped", "sam@"]);
+
+    fixture.alice.stop("", SAM).await.unwrap();
+    check(&chat.next().await.json().to_string(), &["Stopped: "], &["matches nobody"]);
+}
