@@ -16,7 +16,7 @@ use crate::{
     fixture::Fixture,
     harness::binding,
     hook::{HELD_MESSAGE, actions, call, hook},
-    program::{CommandOutput, Person, Token, bare, run},
+    program::{CommandOutput, Person, Terminal, Token, bare, run},
     server::policy_text,
 };
 
@@ -66,16 +66,21 @@ impl Home {
         fs::read_to_string(self.0.path().join(file)).unwrap_or_default()
     }
 
-    /// Runs a command without the developer's variables, which could lead to their real settings.
-    async fn run(&self, command: Command) -> CommandOutput {
+    /// A command without the developer's variables, which could lead to their real settings.
+    fn isolated(&self, command: &Command) -> Command {
         let mut isolated = Command::new(command.as_std().get_program());
         isolated.args(command.as_std().get_args()).env_clear().env("HOME", self.0.path());
         isolated.current_dir(self.0.path());
-        run(isolated).await
+        isolated
+    }
+
+    async fn run(&self, command: Command) -> CommandOutput {
+        run(self.isolated(&command)).await
     }
 
     async fn install(&self, person: &Person, arguments: &[&str]) -> CommandOutput {
-        let arguments = [&["hook", "install", "--workspace", "prod"], arguments].concat();
+        let arguments =
+            [&["hook", "install", "--workspace", "prod", "--user", "sam"], arguments].concat();
         self.run(person.command(&arguments)).await
     }
 }
@@ -161,6 +166,26 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
 }
 
 #[tokio::test]
+async fn install_asks_for_the_owner_and_needs_the_option_without_a_terminal() {
+    let Fixture { server, .. } = server().await;
+    let home = Home::new();
+    let person = Person::of("backend", server.address);
+    let install = || person.command(&["hook", "install", "claude", "--workspace", "prod"]);
+
+    let ran = home.run(install()).await;
+    assert!(ran.code == Some(2) && ran.err.contains("add --user"), "{ran:?}");
+    assert_eq!(home.read(CLAUDE_FILE), "");
+
+    let mut terminal = Terminal::start(home.isolated(&install()));
+    terminal.shows("Who does the agent work for?").await;
+    terminal.types("sam@example.com\n");
+    let (code, screen) = terminal.ends().await;
+    assert_eq!(code, Some(0), "{screen}");
+    let settings = home.read(CLAUDE_FILE);
+    assert!(settings.contains("--user=sam@example.com"), "{settings}");
+}
+
+#[tokio::test]
 async fn install_keeps_links_modes_and_neighbouring_hooks() {
     let Fixture { server, .. } = server().await;
     let home = Home::new();
@@ -234,7 +259,9 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
         let ran = home.install(person, arguments).await;
         assert!(ran.code != Some(0) && ran.err.contains(words), "{words}: {ran:?}");
     }
-    let ran = home.run(bare(&["hook", "install", "claude", "--workspace", "prod"])).await;
+    let ran = home
+        .run(bare(&["hook", "install", "claude", "--workspace", "prod", "--user", "sam"]))
+        .await;
     assert!(ran.err.contains("--token-file is required"), "{ran:?}");
 
     let printed = home.install(&offline, &["claude", "--print"]).await;

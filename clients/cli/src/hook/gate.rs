@@ -41,9 +41,10 @@ pub(super) struct GateArgs {
     // clap leaves the group of a struct with flattened fields empty, and `Hook` would find no gate.
     #[arg(long, group = "GateArgs")]
     pub(super) workspace: String,
-    /// The person that the agent works for [default: the system user]
+    /// The person that the agent works for. The rule against self-approval depends on it [default:
+    /// `install` asks; `hook` itself uses the system user]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    user: Option<String>,
+    pub(super) user: Option<String>,
     #[command(flatten)]
     pub(super) selection: Selection,
     /// Also hold other tools whose name matches this regular expression, such as

@@ -25,6 +25,7 @@ use super::{
     settings::Entry,
 };
 use crate::{
+    ask::{ask, is_interactive},
     authority::{Authority, ConnectionArgs},
     environment,
     exit::{CommandFailure, Exit},
@@ -41,9 +42,9 @@ installed hook, and keeps the rest of the file.
 
 Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
-    --token-file agent.token --workspace prod
+    --token-file agent.token --workspace prod --user sam
   approvalctl hook install codex --token-file agent.token --workspace prod \\
-    --rules team-rules.toml --print")]
+    --user sam --rules team-rules.toml --print")]
 pub(super) struct Install {
     /// The coding agent.
     agent: Agent,
@@ -70,6 +71,10 @@ pub(super) struct Uninstall {
 impl Install {
     pub(super) async fn run(mut self) -> Result<(), CommandFailure> {
         self.gate.selection.make_path_absolute()?;
+        if self.gate.user.is_none() {
+            self.gate.user = Some(ask_for_user()?);
+        }
+
         let agent = self.agent;
         let entries = self.entries()?;
         if self.print {
@@ -123,6 +128,21 @@ impl Uninstall {
         };
         Ok(paged(&text)?)
     }
+}
+
+/// The system user is no default: for a name such as `root`, the agent's real owner could approve.
+fn ask_for_user() -> Result<String, CommandFailure> {
+    let name = if is_interactive() {
+        ask("Who does the agent work for? Enter the name or address that they approve with: ")?
+    } else {
+        String::new()
+    };
+    if name.is_empty() {
+        let why = "nothing was installed, because the agent's owner is unknown: add --user with the \
+             name or address that they approve with";
+        return Err(CommandFailure::new(Exit::Usage, why));
+    }
+    Ok(name)
 }
 
 /// Checks that the hook's requests would be accepted and gated. Each call names an approval that

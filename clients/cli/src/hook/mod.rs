@@ -51,7 +51,7 @@ shown to the model. Give the agent a requester's token, and keep approvers' toke
 
 Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
-    --token-file agent.token --workspace prod
+    --token-file agent.token --workspace prod --user sam
   approvalctl hook test 'git reset --hard'
   approvalctl hook --workspace prod --rules /etc/team-rules.toml --skip infra-apply"
 )]

@@ -49,7 +49,7 @@ class Machine:
 
     def install(self, *options):
         connection = ["--server", RUN["authority"], "--token-file", self.token, "--workspace", self.workspace]
-        command = [self.binary, "hook", "install", self.agent.name, *connection, *options]
+        command = [self.binary, "hook", "install", self.agent.name, "--user", "sam", *connection, *options]
         subprocess.run(command, env=self.agent.variables, check=True)
         self.agent.trust_hooks()
 

@@ -109,7 +109,7 @@ async fn token_in_place_of_the_url_is_not_printed() {
     status.env("APPROVAL_AUTHORITY_TOKEN", "backend");
     let home = tempfile::tempdir().unwrap();
     let mut install = bare(&["hook", "install", "claude", "--workspace", "w1", "--server", token]);
-    install.args(["--token-file", "token"]).env("HOME", home.path());
+    install.args(["--token-file", "token", "--user", "sam"]).env("HOME", home.path());
     install.env_remove("CLAUDE_CONFIG_DIR").current_dir(home.path());
     for printed in [format!("{error:?}"), run(status).await.err, run(install).await.err] {
         assert!(printed.contains("looks like a token") && !printed.contains(SECRET), "{printed}");
@@ -125,7 +125,7 @@ async fn no_command_prints_or_stores_a_token_in_place_of_a_path() {
                  --backend-headers headers --client-token-file";
 
     for (typed, says) in [
-        ("hook install claude --workspace w1".to_owned(), "APPROVAL_AUTHORITY_TOKEN to"),
+        ("hook install claude --workspace w1 --user sam".to_owned(), "APPROVAL_AUTHORITY_TOKEN to"),
         ("status --help".to_owned(), "APPROVAL_AUTHORITY_TOKEN_FILE"),
         (format!("{proxy} {token}"), "--client-token-file looks like"),
     ] {
