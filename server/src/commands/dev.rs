@@ -124,6 +124,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         has_external_database: false,
         has_ntfy: arguments.ntfy.is_some(),
         has_personal_topics: false,
+        has_single_proxy_user: true,
     };
     write_installation(&dir, &arguments)?;
     let config = write_config(&dir, &settings, arguments.extra_config.as_deref())?;

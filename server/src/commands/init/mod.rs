@@ -68,6 +68,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
         has_external_database: database.is_some(),
         has_ntfy: ntfy.is_some(),
         has_personal_topics: true,
+        has_single_proxy_user: false,
     };
 
     let mut files = vec![

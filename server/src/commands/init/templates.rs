@@ -53,12 +53,22 @@ pub(in crate::commands) struct Settings {
     pub(in crate::commands) has_ntfy: bool,
     /// Whether each person has an ntfy topic, instead of sharing one.
     pub(in crate::commands) has_personal_topics: bool,
+    /// Whether one person sends all requests behind a proxy, so that they need no name. Otherwise
+    /// users could use each other's approvals.
+    pub(in crate::commands) has_single_proxy_user: bool,
 }
 
 /// The configuration file. `how_to_change` becomes a comment at its top.
 pub(in crate::commands) fn config(settings: &Settings, how_to_change: &str) -> String {
-    let Settings { listen, admin, inbox, has_external_database, has_ntfy, has_personal_topics } =
-        settings;
+    let Settings {
+        listen,
+        admin,
+        inbox,
+        has_external_database,
+        has_ntfy,
+        has_personal_topics,
+        has_single_proxy_user,
+    } = settings;
     let database = if *has_external_database {
         format!("url_file = \"{DATABASE_URL_FILE}\"\nowner_url_file = \"{OWNER_URL_FILE}\"")
     } else {
@@ -87,13 +97,15 @@ file = "{POLICY_FILE}"
 [evidence]
 key_file = "{EVIDENCE_KEY_FILE}"
 
-# For Envoy, nginx or Caddy in front of one agent. The commands `proxy` and `mcp` identify their user themselves.
+# Envoy, nginx and Caddy need on_behalf_of here: see "Who sent the request" in docs/guides/proxy.md.
 [proxy]
-on_behalf_of = "nobody"
 redaction_key_file = "{REDACTION_KEY_FILE}"
 "#
     );
 
+    if *has_single_proxy_user {
+        config += "on_behalf_of = \"nobody\"\n";
+    }
     if let Some((listen, public_url)) = inbox {
         let public_url = public_url.join("");
         config += &format!(
@@ -275,10 +287,10 @@ mod tests {
         assert_eq!(file::warnings(&text, &policy), []);
         let principals =
             names.map(|name| [format!("passkeys:{name}"), format!("tokens:{name}-agent")]);
-        let actors = principals.as_flattened().iter().map(|principal| Actor {
-            principal: Principal::parse(principal).unwrap(),
-            alias: None,
-        });
+        let actors = principals
+            .as_flattened()
+            .iter()
+            .map(|principal| Actor::new(Principal::parse(principal).unwrap(), None));
         assert_eq!(policy.people().count(&actors.collect::<Vec<Actor>>()), 6);
     }
 }

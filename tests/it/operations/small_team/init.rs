@@ -45,6 +45,8 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
 
     assert!(output.out.contains("  https://ntfy.example.com/approvals-"), "{output:?}");
     assert!(!installation.read("approval-authority.toml").contains("retention"));
+    let config: toml::Table = installation.read("approval-authority.toml").parse().unwrap();
+    assert_eq!(config["proxy"].get("on_behalf_of"), None, "users would share their approvals");
 
     let checked =
         installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
