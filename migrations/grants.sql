@@ -35,10 +35,11 @@ GRANT SELECT,
         requester_alias, on_behalf_of, reason, approvals_required, self_approval, approved_ttl_ms,
         deny_cooldown_ms, escalate_after_ms, policy_digest, create_time,
         approvers_from, tags, condition, state, version, expire_time, escalated_to, escalate_time,
-        denial_hash, series_hash, first_request_time, budget_excess, stale_time, display_digest),
+        denial_hash, series_hash, first_request_time, budget_excess, stale_time, display_digest,
+        requester_names, needs_confirmation),
     UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time,
         consumed_by, consumed_key, cooldown_end, result, close_time, closed_by, closed_by_alias,
-        close_reason, cancellation, escalated_to, escalate_time, stale_time)
+        close_reason, cancellation, escalated_to, escalate_time, stale_time, approver_names)
     ON approval_authority.approvals TO approval_authority_service;
 GRANT SELECT
     ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores
@@ -68,16 +69,18 @@ GRANT SELECT, INSERT, UPDATE (names, request_count, first_time, last_time), DELE
 
 GRANT SELECT,
     INSERT (key_hash, principal, groups, alias, may_approve,
-        login_time, login_for, passkey, use_time),
+        login_time, login_for, passkey, use_time, claimed_names),
     UPDATE (use_time),
     DELETE
     ON approval_authority.sessions TO approval_authority_service;
 
 -- The service cannot invite anyone, replace a public key or restore a removed one. It adds a key
--- only with an invitation's secret.
+-- only with an invitation's secret, and removes one only after a day of grace.
 GRANT SELECT, UPDATE (sign_count, use_time)
     ON approval_authority.passkeys TO approval_authority_service;
 GRANT EXECUTE ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb, text)
+    TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.review_passkeys(text[], boolean)
     TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.passkey_announcements TO approval_authority_service;
 GRANT SELECT ON approval_authority.challenge_key TO approval_authority_service;

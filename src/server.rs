@@ -14,7 +14,10 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use approval_engine::{
     auth::Access,
-    background::{BackgroundJobs, forget_unused_analyses, revoke_distrusted, stops::Stops},
+    background::{
+        BackgroundJobs, forget_unused_analyses, remove_roleless_passkeys, revoke_distrusted,
+        stops::Stops,
+    },
     executor::Executor,
     feed::Feed,
     turns::Turns,
@@ -118,6 +121,7 @@ impl Server {
             BackgroundJobs::new(store.clone(), executor.clone(), settings.retention).run().boxed(),
             stops.clone().follow(executor.clone(), access.clone()).boxed(),
             revoke_distrusted(store.clone(), executor.clone(), access.clone()).boxed(),
+            remove_roleless_passkeys(store.clone(), access.clone()).boxed(),
             forget_unused_analyses(access.clone()).boxed(),
             call_limits.unread().clone().close_overdue().boxed(),
         ];

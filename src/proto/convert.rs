@@ -2,7 +2,7 @@
 
 use approval_api::{
     money::Unit,
-    names::{Namespace, Principal},
+    names::{Namespace, Principal, WorkspaceId},
     proto::{self, event::Subject},
 };
 use approval_core::{
@@ -106,12 +106,8 @@ fn without_highlights(
     let status = &approval.status;
     let operation = &request.operation;
     let closing = approval.closing();
-    let missing = match status.state {
-        State::Pending => approval.missing(policy.people()),
-        _ => Missing::default(),
-    };
 
-    proto::Approval {
+    let mut message = proto::Approval {
         id: request.id.to_string(),
         namespace: request.namespace.to_string(),
         workspace_id: operation.workspace_id.to_string(),
@@ -149,9 +145,6 @@ fn without_highlights(
             severity: severity(approval, policy).into(),
             raw_values: policy.display_has_changed(operation),
             proxied: operation.own_denial_hash().is_some(),
-            missing_approvers: missing.people.try_into().unwrap_or(i32::MAX),
-            missing_groups: names(&missing.groups),
-            missing_group_approvers: missing.of_groups.try_into().unwrap_or(i32::MAX),
             ..Default::default()
         }),
         reader_view: None,
@@ -168,7 +161,29 @@ fn without_highlights(
             time: Some(timestamp(follow_up.time)),
             note: name(follow_up.note.as_ref()),
         }),
+    };
+    set_missing(&mut message, approval, policy, &[]);
+    message
+}
+
+/// Sets the hints that say which verdicts a pending request still needs. `path` is as for
+/// [`Policy::lapses`].
+pub fn set_missing(
+    message: &mut proto::Approval,
+    approval: &Approval,
+    policy: &Policy,
+    path: &[WorkspaceId],
+) {
+    if approval.state() != State::Pending {
+        return;
     }
+    let Missing { people, of_groups, groups } =
+        approval.missing(&policy.people_for(approval, path));
+
+    let hints = message.display_hints.get_or_insert_default();
+    hints.missing_approvers = people.try_into().unwrap_or(i32::MAX);
+    hints.missing_group_approvers = of_groups.try_into().unwrap_or(i32::MAX);
+    hints.missing_groups = names(&groups);
 }
 
 fn series_status(

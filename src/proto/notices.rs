@@ -30,7 +30,7 @@ pub fn add_notices(
         facts.not_shown = Some((unshown.flag().unwrap_or_default(), unshown.warning()));
     }
     if approval.state().is_open() {
-        let counted = approval.counted_approvers(policy.people());
+        let counted = approval.counted_approvers(&policy.people_for(approval, background.path));
         facts.uncounted_verdicts = approval.status.verdicts.len() - counted.len();
     }
     if approval.state() == State::Pending {

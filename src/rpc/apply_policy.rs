@@ -89,6 +89,7 @@ fn evaluate(
                 approvals_required: 1,
                 approvers_from: [].into(),
                 self_approval: true,
+                needs_confirmation: false,
                 ..caller.policy().base_terms(operation)
             }
         }

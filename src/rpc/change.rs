@@ -158,7 +158,7 @@ impl ApprovalService {
             return Err(Error::NotAnApprover);
         }
 
-        let mut permissions = caller.command_permissions(namespace, &command);
+        let mut permissions = caller.command_permissions(namespace);
         if permissions.has_scope_check() {
             // Check that the caller may see the approval before the executor takes any lock.
             // Otherwise an unauthorised caller could lock other people's approvals, or create the

@@ -18,6 +18,7 @@ use approval_core::{
     approval::{
         Approval, Operation, Proxied, Terms,
         gate::{Consumes, GateOutcome, Require},
+        people::Actor,
     },
     error::Error,
 };
@@ -186,8 +187,18 @@ impl ParsedRequire {
     /// Builds the executor's input.
     fn to_require(&self, caller: &Caller, terms: Terms) -> Require {
         let Self { namespace, operation, proxied, reason, key, consumes, .. } = self.clone();
-        let requester_alias = caller.alias().cloned();
-        Require { namespace, operation, proxied, requester_alias, reason, key, consumes, terms }
+        let Actor { alias: requester_alias, claimed_names: requester_names, .. } = caller.actor();
+        Require {
+            namespace,
+            operation,
+            proxied,
+            requester_alias,
+            requester_names,
+            reason,
+            key,
+            consumes,
+            terms,
+        }
     }
 }
 

@@ -176,7 +176,7 @@ fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {
         warnings
             .push(format!("you have no role in the namespace {namespace}; use one of: {others}"));
     }
-    if caller.policy().people().distrusted.contains(caller.principal()) {
+    if caller.policy().people().is_distrusted(caller.principal()) {
         let warning =
             "the policy distrusts you, so you cannot decide or stop; ask the policy's maintainer";
         warnings.push(warning.to_owned());

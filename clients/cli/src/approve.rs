@@ -296,7 +296,7 @@ fn check_may_approve(approval: &Approval) -> Result<(), CommandFailure> {
     let failure = CommandFailure::of_reason(Code::PermissionDenied, reason, why);
     Err(match view.approve() {
         Eligibility::SamePerson | Eligibility::AlreadyCounted => {
-            failure.with_advice("if you are different people, list both in the policy")
+            failure.with_advice("see [[people]] in the policy")
         }
         _ => failure,
     })

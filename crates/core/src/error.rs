@@ -84,12 +84,15 @@ errors! {
     SelfApproval => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot approve: another principal requested it, and shares a name with the
     /// caller.
-    #[error("the requester's name matches yours; if you are different people, list both in the policy")]
+    #[error(
+        "the requester's name matches yours; if you are different people, list both in the policy's \
+         [[people]]"
+    )]
     SamePerson => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot approve: `on_behalf_of` mentions it.
     #[error(
         "you cannot approve a request made on your behalf (people with similar names count as one \
-         unless the policy lists both)"
+         unless the policy lists both in [[people]])"
     )]
     RequestedForCaller => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot confirm a request that was made for them, because they lifted somebody
@@ -117,7 +120,7 @@ errors! {
     /// Another principal, who may be the same person, has approved already.
     #[error(
         "your approval does not count, because {approver} has approved and could be you; if you are \
-         different people, list both in the policy"
+         different people, list both in the policy's [[people]]"
     )]
     AlreadyCounted {
         approver: Principal,

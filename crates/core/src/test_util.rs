@@ -25,7 +25,7 @@ pub fn example_principal(subject: &str) -> Principal {
 impl Actor {
     /// The holder of a token.
     pub fn example(subject: &str) -> Self {
-        Self { principal: example_principal(subject), alias: None }
+        Self::new(example_principal(subject), None)
     }
 }
 
@@ -56,6 +56,7 @@ impl Approval {
                 namespace: Namespace::default_namespace(),
                 operation: Operation::example(),
                 requester_alias: None,
+                requester_names: Default::default(),
                 reason: Text::parse("Unused since May").unwrap(),
                 approvals_required: 1,
                 approvers_from: [].into(),
@@ -66,6 +67,7 @@ impl Approval {
                 escalate_after: [SignedDuration::from_hours(1), SignedDuration::from_hours(4)]
                     .into(),
                 self_approval: false,
+                needs_confirmation: Some(false),
                 policy_digest: "0f".repeat(32).into(),
                 series: None,
                 first_request_time: None,
@@ -126,6 +128,7 @@ impl Approval {
             status.verdicts.push(Verdict {
                 approver: example_principal("bob"),
                 alias: None,
+                claimed_names: Default::default(),
                 decision,
                 allow_retry: false,
                 reason: Text::parse("As agreed").unwrap(),

@@ -15,13 +15,18 @@ pub fn ineligible(eligibility: Eligibility) -> &'static str {
         }
         Eligibility::SelfApproval => "You cannot approve your own request",
         Eligibility::SamePerson => {
-            "You cannot approve, because you or someone with your name requested this"
+            "You cannot approve, because you or someone with your name requested this. If that is \
+             someone else, the policy must list you both"
         }
         Eligibility::RequestedForCaller => {
-            "You cannot approve, because this was requested for you or someone with your name"
+            "You cannot approve, because this was requested for you or someone with your name. If \
+             that is someone else, the policy must list you both"
         }
         Eligibility::AlreadyApproved => "You approved this request",
-        Eligibility::AlreadyCounted => "Someone with your name already approved this request",
+        Eligibility::AlreadyCounted => {
+            "Someone with your name already approved this request. If that is someone else, the \
+             policy must list you both"
+        }
         Eligibility::GroupRequired => {
             "Your approval would not count, because you are not in a group that must still approve"
         }

@@ -25,7 +25,7 @@ pub(super) fn named<'a>(
         if binding.has_groups() {
             return None;
         }
-        named.extend(binding.principals.iter().filter(|one| !people.distrusted.contains(one)));
+        named.extend(binding.principals.iter().filter(|one| !people.is_distrusted(one)));
     }
     Some(named.into_iter().map(Actor::without_alias).collect())
 }
@@ -36,7 +36,7 @@ impl Policy {
         let mut roles: BTreeMap<&Principal, BTreeSet<Role>> = BTreeMap::new();
         for binding in self.bindings() {
             for principal in &binding.principals {
-                if !binding.role.needs_trust() || !self.people().distrusted.contains(principal) {
+                if !binding.role.needs_trust() || !self.people().is_distrusted(principal) {
                     roles.entry(principal).or_default().insert(binding.role);
                 }
             }
@@ -49,7 +49,7 @@ impl Policy {
     /// workspace is not registered.
     pub fn blocked_reason(&self, approval: &Approval, path: &[WorkspaceId]) -> Option<String> {
         let request = &approval.request;
-        let people = self.people();
+        let people = &self.people_for(approval, path);
         let action = &request.operation.action;
         let is_registered = !path.is_empty();
         let path =
@@ -113,11 +113,12 @@ impl Policy {
 
         // The policy does not know the groups of a principal, so assume that the principal is in
         // every group that the request requires.
+        let people = self.people_for(approval, path);
         principals.retain(|principal| {
             let actor = Actor::without_alias(principal);
             let mut verdicts = approval.status.verdicts.iter();
             verdicts.all(|verdict| verdict.approver != actor.principal)
-                && approval.would_count(&actor, &request.approvers_from, self.people())
+                && approval.would_count(&actor, &request.approvers_from, &people)
         });
         (principals, groups)
     }
@@ -220,7 +221,7 @@ impl Policy {
         match role {
             Role::Requester => backend.principals.selects(principal),
             Role::Approver | Role::Viewer | Role::Admin | Role::Stopper => {
-                !self.people().distrusted.contains(principal)
+                !self.people().is_distrusted(principal)
             }
         }
     }

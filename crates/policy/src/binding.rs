@@ -116,7 +116,7 @@ impl Binding {
         (&[], groups.collect())
     }
 
-    fn applies_in(&self, namespace: &Namespace, path: &[WorkspaceId]) -> bool {
+    pub(crate) fn applies_in(&self, namespace: &Namespace, path: &[WorkspaceId]) -> bool {
         self.namespaces.selects(namespace)
             && path.iter().any(|workspace| self.workspaces.selects(workspace))
     }

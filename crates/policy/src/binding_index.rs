@@ -1,12 +1,15 @@
 //! Finds bindings without a scan, so that a call costs the same however many there are.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{
     names::{Action, Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
-use approval_core::approval::people::{Actor, People};
+use approval_core::approval::{
+    Request,
+    people::{Actor, People},
+};
 
 use super::{Binding, Policy, Role, approvers};
 
@@ -28,6 +31,8 @@ struct ApproverSet {
     actions: Selector<Action>,
     /// The approvers as [`approvers::named`] returns them.
     named: Option<Vec<Actor>>,
+    /// The authenticators of their groups without placeholders.
+    group_issuers: BTreeSet<String>,
 }
 
 impl BindingIndex {
@@ -58,8 +63,13 @@ impl BindingIndex {
         let mut alike: Vec<_> = alike.into_iter().collect();
         alike.sort_by(|(_, one), (_, other)| one.cmp(other));
         for (set, ((namespaces, workspaces, actions), alike)) in alike.into_iter().enumerate() {
-            let named = approvers::named(alike.into_iter().map(|at| &bindings[at]), people);
-            index.approver_sets.push(ApproverSet { actions: actions.clone(), named });
+            let alike = alike.iter().map(|at| &bindings[*at]);
+            let groups = alike.clone().flat_map(|binding| &binding.groups);
+            index.approver_sets.push(ApproverSet {
+                actions: actions.clone(),
+                named: approvers::named(alike, people),
+                group_issuers: groups.map(|group| group.authenticator().to_owned()).collect(),
+            });
             for namespace in keys(namespaces) {
                 for workspace in keys(workspaces) {
                     let scope = (namespace.clone(), workspace);
@@ -79,12 +89,21 @@ impl BindingIndex {
         action: &Action,
         path: &[WorkspaceId],
     ) -> Option<impl Iterator<Item = &Actor>> {
+        let named = self.covering(namespace, action, path).map(|set| set.named.as_ref());
+        Some(named.collect::<Option<Vec<_>>>()?.into_iter().flatten())
+    }
+
+    /// The approver sets for an action along a path.
+    fn covering(
+        &self,
+        namespace: &Namespace,
+        action: &Action,
+        path: &[WorkspaceId],
+    ) -> impl Iterator<Item = &ApproverSet> {
         let workspaces = [None].into_iter().chain(path.iter().cloned().map(Some));
         let scopes = workspaces.flat_map(|id| [(Some(namespace.clone()), id.clone()), (None, id)]);
         let sets = scopes.filter_map(|scope| self.approver_sets_by_scope.get(&scope)).flatten();
-        let sets = sets.map(|set| &self.approver_sets[*set]);
-        let named = sets.filter(|set| set.actions.selects(action)).map(|set| set.named.as_ref());
-        Some(named.collect::<Option<Vec<_>>>()?.into_iter().flatten())
+        sets.map(|set| &self.approver_sets[*set]).filter(|set| set.actions.selects(action))
     }
 }
 
@@ -105,10 +124,32 @@ impl Policy {
             of_groups.chain(by_principal.get(principal)).flatten().copied().collect();
         found.sort_unstable();
         found.dedup();
-        if self.people.distrusted.contains(principal) {
+        if self.people.is_distrusted(principal) {
             found.retain(|at| !self.bindings[*at].role.needs_trust());
         }
         found
+    }
+
+    /// Whether any group of an issuer may approve a request. `path` is its workspace and the
+    /// ancestors.
+    pub(super) fn has_approver_group(
+        &self,
+        issuer: &str,
+        request: &Request,
+        path: &[WorkspaceId],
+    ) -> bool {
+        let namespace = &request.namespace;
+        let action = &request.operation.action;
+        let index = &self.binding_index;
+        if index.covering(namespace, action, path).any(|set| set.group_issuers.contains(issuer)) {
+            return true;
+        }
+
+        let with_patterns = index.with_patterns.iter().map(|at| &self.bindings[*at]);
+        with_patterns
+            .filter(|binding| binding.role == Role::Approver && binding.actions.selects(action))
+            .flat_map(|binding| binding.holders(namespace, path).1)
+            .any(|group| group.authenticator() == issuer)
     }
 
     /// Whether a group matches a binding's pattern with placeholders.
@@ -122,7 +163,7 @@ impl Policy {
     pub fn captured_bindings(&self, principal: &Principal, groups: &[Principal]) -> Vec<Binding> {
         let bindings = self.binding_index.with_patterns.iter().map(|at| &self.bindings[*at]);
         bindings
-            .filter(|one| !one.role.needs_trust() || !self.people.distrusted.contains(principal))
+            .filter(|one| !one.role.needs_trust() || !self.people.is_distrusted(principal))
             .flat_map(|binding| groups.iter().filter_map(|group| binding.captured_by(group)))
             .collect()
     }
@@ -130,8 +171,6 @@ impl Policy {
 
 #[cfg(test)]
 mod fuzz_tests {
-    use std::collections::BTreeSet;
-
     use proptest::{
         collection::vec,
         prelude::*,
@@ -183,7 +222,7 @@ mod fuzz_tests {
         fn bindings_are_found_as_in_a_scan(
             policy in policy(), principal in principal(), groups in vec(principal(), 0..3),
         ) {
-            let is_distrusted = policy.people.distrusted.contains(&principal);
+            let is_distrusted = policy.people.is_distrusted(&principal);
             let scanned = policy.bindings.iter().enumerate().filter(|(_, binding)| {
                 let is_bound = binding.principals.contains(&principal)
                     || binding.groups.iter().any(|group| groups.contains(group));

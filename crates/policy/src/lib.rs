@@ -17,7 +17,8 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Operation, Proxied, Terms, people::People, series::Membership, workspace::Placement,
+        Operation, Proxied, Request, Terms, people::People, series::Membership,
+        workspace::Placement,
     },
     error::Error,
 };
@@ -34,6 +35,7 @@ mod display_settings;
 pub mod file;
 pub mod frequent;
 mod group_pattern;
+mod lapses;
 pub mod lint;
 mod money;
 pub mod parse;
@@ -57,6 +59,7 @@ pub use self::{
     case::{Case, CaseBudget, CaseMatch, CaseTerms},
     change::PolicyChange,
     group_pattern::{GroupPattern, groups_in},
+    lapses::{KnownCredentials, KnownToken},
     refusal::ActionRefusal,
 };
 use self::{
@@ -208,6 +211,8 @@ pub struct Policy {
     bindings: Vec<Binding>,
     binding_index: BindingIndex,
     people: Arc<People>,
+    /// See [`Policy::with_credentials`].
+    credentials: Option<Arc<KnownCredentials>>,
     backends: Backends,
     link_hosts: Vec<String>,
     has_refusals: bool,
@@ -236,6 +241,7 @@ impl Policy {
             binding_index: BindingIndex::new(&bindings, &people),
             bindings,
             people: Arc::new(people),
+            credentials: None,
             backends,
             link_hosts,
             digest: Arc::default(),
@@ -279,7 +285,8 @@ impl Policy {
         &self.bindings
     }
 
-    /// Which principals and names belong to one person, and which principals are distrusted.
+    /// Which principals and names belong to one person, and which principals are distrusted. To
+    /// count verdicts, use [`Policy::people_for`].
     pub fn people(&self) -> &Arc<People> {
         &self.people
     }
@@ -303,6 +310,13 @@ impl Policy {
     /// The extra step that an action requires for each decision.
     pub fn confirmation(&self, action: &Action) -> Option<Confirmation> {
         self.rule(action).confirm
+    }
+
+    /// Whether a decision on a request needs a confirmation. A request keeps that term if the
+    /// policy drops it, or unconfirmed verdicts would count once the policy has it again.
+    pub fn needs_confirmation(&self, request: &Request) -> bool {
+        request.needs_confirmation == Some(true)
+            || self.confirmation(&request.operation.action).is_some()
     }
 
     /// The names of each listed action's budgets.
@@ -423,6 +437,7 @@ impl Policy {
             refusal: None,
             placement: None,
             self_approval: rule.self_approval,
+            needs_confirmation: rule.confirm.is_some(),
             charges: Vec::new(),
             series: rule.series_hash(operation).map(|series| {
                 Arc::new(Membership { series, title: self.message_title(operation) })

@@ -27,7 +27,8 @@ WHERE u.name = ANY ($1::text[])";
 impl Store {
     /// Stores the aliases of a caller in a separate task, if this server has not yet done so.
     pub fn use_aliases(&self, caller: &Actor) -> Option<JoinHandle<()>> {
-        caller.alias.as_ref()?;
+        // Claimed names are not stored here: a user could add any number, and they would stay.
+        let caller = &Actor::new(caller.principal.clone(), Some(caller.alias.clone()?));
         let mut stored = self.stored_aliases.lock();
         if stored.contains(caller) {
             return None;

@@ -55,8 +55,17 @@ pub enum PasskeyState {
     Expired,
     /// The passkey can sign in.
     Registered,
-    /// The owner has removed the passkey, or cancelled the invitation.
+    /// The passkey was removed, or the invitation was cancelled.
     Removed,
+}
+
+/// A passkey whose principal has no role.
+#[derive(Debug, PartialEq, Eq)]
+pub struct RolelessPasskey {
+    pub id: Uuid,
+    pub principal: Principal,
+    /// Whether its day has ended. Otherwise it has just begun.
+    pub is_removed: bool,
 }
 
 /// A verified signature of a passkey.
@@ -140,6 +149,10 @@ SELECT /* register_passkey() */
 const REMOVE: &str = "\
 UPDATE /* remove_passkeys() */ approval_authority.passkeys
 SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
+
+const REVIEW: &str = "\
+SELECT /* review_passkeys() */ r.passkey, r.holder, r.is_removed
+FROM approval_authority.review_passkeys($1, $2) AS r";
 
 /// Ends the sessions and invitations of a restored database, because they may have been used or
 /// ended since the backup.
@@ -278,6 +291,32 @@ impl Store {
     /// [`StoreError::Denied`] for the service's login.
     pub async fn remove_passkeys(&self, ids: &[Uuid]) -> Result<(), StoreError> {
         self.write(REMOVE, &[&ids]).await.map(drop)
+    }
+
+    /// Starts a day of grace for the passkeys of all principals except those `with_role`, and removes
+    /// the passkeys whose day has ended. Returns both kinds, each only once.
+    ///
+    /// `was_running` says whether this server has been reviewing regularly until now. If not, the
+    /// time since any server's last review was downtime, and does not count towards the day.
+    pub async fn review_passkeys(
+        &self,
+        with_role: &[&Principal],
+        was_running: bool,
+    ) -> Result<Vec<RolelessPasskey>, StoreError> {
+        let with_role: Vec<&str> = with_role.iter().map(|principal| principal.as_str()).collect();
+        let tx = self.begin().await?;
+        let rows = tx.rows(REVIEW, &[&with_role, &was_running]).await?;
+        tx.commit().await?;
+
+        let mut changed = Vec::new();
+        for columns in rows.iter().map(Columns::of) {
+            changed.push(RolelessPasskey {
+                id: columns.get("passkey")?,
+                principal: columns.parse("holder", Principal::parse)?,
+                is_removed: columns.get("is_removed")?,
+            });
+        }
+        Ok(changed)
     }
 
     /// Invalidates all sessions, open invitations and challenges, after a restore or a theft of the

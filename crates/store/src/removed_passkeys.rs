@@ -56,7 +56,8 @@ impl Store {
             let log = self.lock_log(&namespace, LockMode::Wait).await?;
             log.tx.rollback().await?;
         }
-        self.open_with_verdict(&approving_verdicts(removed), &["PENDING", "APPROVED"]).await
+        self.open_with_verdict(&approving_verdicts(removed), &["PENDING", "APPROVED"], |_| true)
+            .await
     }
 
     /// What was done with these passkeys, as far as retention has kept it and nobody has erased it.

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use approval_api::names::{Alias, Principal};
+use approval_core::approval::people::ClaimedNames;
 use jiff::Timestamp;
 use tokio_postgres::types::{Json, ToSql};
 use uuid::Uuid;
 
 use super::{
     StoreError,
+    approvals::columns::claimed_names,
     client::rows::{Columns, interval_milliseconds},
     views::Logins,
 };
@@ -29,6 +31,7 @@ pub struct Session {
     pub groups: Vec<Principal>,
     /// The name that the issuer vouches for.
     pub alias: Option<Alias>,
+    pub claimed_names: ClaimedNames,
     /// Whether the login was sufficient to approve.
     pub may_approve: bool,
     /// When the person logged in.
@@ -44,7 +47,8 @@ pub struct Session {
 /// Finds a session. Also returns whether the last use was over a minute ago.
 const FIND: &str = "\
 SELECT /* find_session() */ s.principal, s.groups, s.alias, s.may_approve, s.login_time,
-    s.login_for, s.passkey, s.create_time + $3 * interval '1 millisecond' AS expire_time,
+    s.claimed_names, s.login_for, s.passkey,
+    s.create_time + $3 * interval '1 millisecond' AS expire_time,
     s.use_time < c.now - interval '1 minute' AS is_stale, c.now
 FROM (SELECT approval_authority.clock() AS now) AS c
 JOIN approval_authority.sessions AS s ON s.key_hash = $1
@@ -62,8 +66,9 @@ WHERE key_hash = $1";
 
 const INSERT: &str = "\
 INSERT /* begin_session() */ INTO approval_authority.sessions
-    (key_hash, principal, groups, alias, may_approve, login_time, login_for, passkey, use_time)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, approval_authority.clock())";
+    (key_hash, principal, groups, alias, may_approve, login_time, login_for, passkey,
+        claimed_names, use_time)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, approval_authority.clock())";
 
 const DELETE: &str = "\
 DELETE /* end_session() */ FROM approval_authority.sessions WHERE key_hash = $1";
@@ -93,6 +98,7 @@ impl Logins {
             principal,
             groups,
             alias: columns.parse_optional("alias", Alias::parse)?,
+            claimed_names: columns.optional_json("claimed_names")?.unwrap_or_default(),
             may_approve: columns.get("may_approve")?,
             login_time: columns.get("login_time")?,
             login_for: columns.get("login_for")?,
@@ -120,7 +126,7 @@ impl Logins {
         let groups = Json(groups);
         let key = key.as_slice();
         let principal = principal.as_str();
-        let parameters: [&(dyn ToSql + Sync); 8] = [
+        let parameters: [&(dyn ToSql + Sync); 9] = [
             &key,
             &principal,
             &groups,
@@ -129,6 +135,7 @@ impl Logins {
             login_time,
             login_for,
             &session.passkey,
+            &claimed_names(&session.claimed_names),
         ];
         tx.execute_cached(INSERT, &parameters).await?;
         tx.commit().await

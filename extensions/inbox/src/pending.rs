@@ -78,6 +78,7 @@ mod tests {
         let verdict = Verdict {
             approver: Principal::parse("corp:alice").unwrap(),
             alias: None,
+            claimed_names: Default::default(),
             decision: Decision::Approve,
             allow_retry: false,
             reason: Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap(),

@@ -26,7 +26,7 @@ impl Reader<'_> {
 
     pub fn must_log_in(&self, approval: &Approval) -> bool {
         // Login times use this server's clock.
-        self.caller.confirm(&approval.request.operation.action, Timestamp::now()).is_err()
+        self.caller.confirm(&approval.request, Timestamp::now()).is_err()
     }
 
     pub(super) fn may_deny(&self, approval: &Approval) -> Eligibility {
@@ -58,7 +58,7 @@ impl Reader<'_> {
             PolicyChange::Unspecified | PolicyChange::Allowed | PolicyChange::MaybeAllowed => {}
         }
 
-        let people = caller.policy().people();
+        let people = &self.people_for(approval);
         let lifted = &approval.annotations.lifted_denials;
         if check_self_approval(approval, &caller.actor(), lifted, people, self.now).is_err() {
             return Eligibility::LiftedByCaller;

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     slice,
+    sync::Arc,
 };
 
 use approval_api::{
@@ -13,6 +14,7 @@ use approval_core::{
     approval::{
         Approval, ApprovalView, CancelCause, State,
         history::{Ending, EndingKind},
+        people::People,
         workspace::{MAX_DEPTH, Placement},
     },
     error::Error,
@@ -208,6 +210,11 @@ impl<'a> Reader<'a> {
         self.path_of(&approval.request.operation.workspace_id)
     }
 
+    /// The people with whom to count an approval's verdicts.
+    pub fn people_for(&self, approval: &Approval) -> Arc<People> {
+        self.caller.policy().people_for(approval, self.path(approval))
+    }
+
     fn path_of(&self, workspace: &WorkspaceId) -> &[WorkspaceId] {
         match self.placements.get_key_value(workspace) {
             // An unregistered workspace is a root.
@@ -307,6 +314,9 @@ impl<'a> Reader<'a> {
             convert::hide_last_run(&mut summary, self.caller.principal());
             convert::hide_aliases(&mut summary);
         }
+
+        // Only a reader knows the path, on which an approver may have their role.
+        convert::set_missing(&mut summary, approval, policy, self.path(approval));
 
         let name = self.workspace_name(approval);
         if !name.is_empty() {

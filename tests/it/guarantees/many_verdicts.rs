@@ -94,6 +94,7 @@ fn largest_approval_is_small() {
     largest.status.verdicts.extend(names(2 * MAX_QUORUM, 505).map(|name| approval::Verdict {
         approver: principal(&name),
         alias: Some(Alias::parse("a".repeat(256)).unwrap()),
+        claimed_names: Default::default(),
         decision: approval::Decision::Approve,
         allow_retry: false,
         reason: longest_reason(),

@@ -17,6 +17,7 @@ mod nothing_is_lost;
 mod once;
 mod one_request;
 mod patroni;
+mod removed_approvers;
 mod revocations;
 mod stricter_policy;
 mod support;

@@ -25,6 +25,22 @@ async fn requester_cannot_approve_their_own_request() {
 }
 
 #[tokio::test]
+async fn requester_cannot_approve_with_a_second_login() {
+    let people = r#"
+        [[people]]
+        name = "alice"
+        principals = ["tokens:backend", "tokens:alice"]
+"#;
+    let Fixture { backend, alice, bob, .. } = Fixture::with_policy(&(policy_text() + people)).await;
+    let request_id = backend.require_pending(delete_workspace("w1")).await.id;
+
+    let result = alice.decide(&request_id, Decision::Approve).await;
+
+    assert_error(result, Code::PermissionDenied, "SELF_APPROVAL");
+    assert_eq!(bob.approve(&request_id).await.state(), ApprovalState::Approved);
+}
+
+#[tokio::test]
 async fn person_that_a_request_names_can_deny_it_but_not_approve_it() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
     // The address names the same person as the principal `tokens:alice`.

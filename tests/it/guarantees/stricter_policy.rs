@@ -1,5 +1,5 @@
-//! A stricter policy applies at once: an open approval must meet the current quorum, groups and
-//! self-approval rule.
+//! A stricter policy applies at once: an open approval must meet the current quorum, groups,
+//! self-approval rule and `confirm`.
 
 use approval_client::proto::{
     ApprovalState, CancellationCause, Decision, Eligibility, NoticeKind, ReaderView,
@@ -98,6 +98,52 @@ async fn request_from_a_weaker_policy_can_be_denied_but_not_approved() {
         assert_error(approval, Code::FailedPrecondition, "TERMS_OUTDATED");
         assert_eq!(alice.deny(&id).await.state(), ApprovalState::Denied);
     }
+}
+
+const CONFIRMING_RULE: &str = "self_approval = true \n confirm = 'login'";
+
+#[tokio::test]
+async fn adding_confirm_cancels_approvals_and_requests_without_it() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    set_wipe_rule(&server, LENIENT_RULE).await;
+    let approved_id = backend.obtain_approval(&alice, wipe("w1")).await;
+    let pending_id = backend.require_pending(wipe("w2")).await.id;
+
+    set_wipe_rule(&server, CONFIRMING_RULE).await;
+
+    assert_eq!(reader_view(&alice, &pending_id).await.approve(), Eligibility::TermsOutdated);
+    for (workspace, old_id) in [("w1", approved_id), ("w2", pending_id)] {
+        backend.require_pending(wipe(workspace)).await;
+        let cancellation = alice.get(&old_id).await.unwrap().cancellation.unwrap();
+        assert_eq!(cancellation.cause(), CancellationCause::StricterPolicy);
+    }
+}
+
+#[tokio::test]
+async fn request_keeps_confirm_when_the_policy_drops_it() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    set_wipe_rule(&server, CONFIRMING_RULE).await;
+    let id = backend.require_pending(wipe("w1")).await.id;
+
+    set_wipe_rule(&server, LENIENT_RULE).await;
+
+    assert_eq!(reader_view(&alice, &id).await.approve(), Eligibility::LoginRequired);
+    let result = alice.decide(&id, Decision::Approve).await;
+    assert_error(result, Code::PermissionDenied, "LOGIN_REQUIRED");
+}
+
+#[tokio::test]
+async fn request_from_version_0_1_0_satisfies_confirm() {
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
+    set_wipe_rule(&server, LENIENT_RULE).await;
+    let id = backend.require_pending(wipe("w1")).await.id;
+    // That version does not write the column.
+    database.execute("UPDATE approval_authority.approvals SET needs_confirmation = NULL").await;
+    alice.approve(&id).await;
+
+    set_wipe_rule(&server, CONFIRMING_RULE).await;
+
+    assert_eq!(backend.require_approved(wipe("w1")).await.id, id);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod assets;
 mod attacks;
+mod claimed_names;
 mod commands;
 mod deciding;
 mod drafts;

@@ -60,6 +60,7 @@ pub fn call_under(policy: &str, action: &str, context: &str) -> Require {
         namespace: Namespace::default_namespace(),
         operation,
         requester_alias: None,
+        requester_names: Default::default(),
         reason,
         key: None,
         proxied: None,
@@ -71,7 +72,7 @@ pub fn call_under(policy: &str, action: &str, context: &str) -> Require {
 /// A verdict without a reason, groups or a signature.
 pub fn verdict(approver: Principal, decision: Decision) -> Command {
     Command::Decide {
-        approver: Actor { principal: approver, alias: None },
+        approver: Actor::new(approver, None),
         decision,
         reason: Text::empty(),
         request_hash: None,
@@ -84,7 +85,7 @@ pub fn verdict(approver: Principal, decision: Decision) -> Command {
 }
 
 pub fn revocation(subject: &str) -> Command {
-    let approver = Actor { principal: principal(subject), alias: None };
+    let approver = Actor::new(principal(subject), None);
     Command::Revoke { approver, is_identified: true, reason: Text::empty() }
 }
 

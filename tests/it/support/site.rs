@@ -25,6 +25,7 @@ impl Site {
                 principal: principal(subject),
                 groups: vec![principal("approvers")],
                 alias: None,
+                claimed_names: Default::default(),
                 may_approve: true,
                 login_time: None,
                 login_for: None,

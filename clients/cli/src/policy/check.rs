@@ -191,12 +191,12 @@ fn is_bound(policy: &Policy, role: Role) -> bool {
 /// Empty if the policy lists no people.
 fn people_table(policy: &Policy) -> String {
     let mut people = Table::new(["PERSON", "PRINCIPALS", "ALIASES"]);
-    for person in &policy.people().listed {
+    for person in policy.people().listed.iter() {
         let principals = person.principals.iter().map(name);
         let aliases = person.aliases.iter().map(name);
         people.row([person.name.to_string(), list(principals), list(aliases)]);
     }
-    match policy.people().listed.as_slice() {
+    match &*policy.people().listed {
         [] => String::new(),
         _ => format!("\n{people}"),
     }

@@ -16,6 +16,7 @@ pub(super) fn record(denied: &Approval, lifter: &Actor) -> Option<LiftedDenial> 
     (!is_denied_by(denied, lifter)).then(|| LiftedDenial {
         lifted_by: lifter.principal.clone(),
         alias: lifter.alias.clone(),
+        claimed_names: lifter.claimed_names.clone(),
         end_time,
     })
 }
@@ -44,7 +45,11 @@ pub fn check_self_approval(
         return Ok(());
     }
     let has_lifted = lifted.iter().filter(|denial| now < denial.end_time).any(|denial| {
-        let lifter = Actor { principal: denial.lifted_by.clone(), alias: denial.alias.clone() };
+        let lifter = Actor {
+            principal: denial.lifted_by.clone(),
+            alias: denial.alias.clone(),
+            claimed_names: denial.claimed_names.clone(),
+        };
         people.are_same_person(&lifter, approver) || people.mentions(person, &lifter)
     });
     if has_lifted && people.mentions(person, approver) {
@@ -61,10 +66,10 @@ mod tests {
 
     #[test]
     fn lifter_is_recognised_by_the_alias_of_another_login() {
-        let login = Actor {
-            principal: Principal::parse("corp:00u1abcd").unwrap(),
-            alias: Some(Alias::parse("kim@corp.example").unwrap()),
-        };
+        let login = Actor::new(
+            Principal::parse("corp:00u1abcd").unwrap(),
+            Some(Alias::parse("kim@corp.example").unwrap()),
+        );
         let lifted = [record(&Approval::example_in(State::Denied), &login).unwrap()];
         let pending = Approval::example().with_request(|request| {
             request.operation.on_behalf_of = Some(OnBehalfOf::parse("kim").unwrap());

@@ -37,14 +37,11 @@ pub(super) fn check_trusted_and_not_requester(
     approver: &Actor,
     people: &People,
 ) -> Result<(), Error> {
-    if people.distrusted.contains(&approver.principal) || people.is_contradictory(approver) {
+    if people.is_distrusted(&approver.principal) || people.is_contradictory(approver) {
         return Err(Error::NotAnApprover);
     }
 
-    let requester = Actor {
-        principal: request.operation.requested_by.clone(),
-        alias: request.requester_alias.clone(),
-    };
+    let requester = request.requester();
     let on_behalf_of = request.operation.on_behalf_of.as_ref();
     if requester.principal == approver.principal {
         Err(Error::SelfApproval)
@@ -96,7 +93,7 @@ pub(super) fn check_helps(
         return Ok(());
     }
     let known_groups: Vec<&Principal> =
-        counted(request, before, people).flat_map(|verdict| &verdict.groups).collect();
+        counted(request, before, people).flat_map(|one| one.current_groups(people)).collect();
     if new.groups.iter().any(|group| !known_groups.contains(&group)) {
         return Ok(());
     }
@@ -124,22 +121,19 @@ fn counted<'a>(
     verdicts: &'a [Verdict],
     people: &People,
 ) -> impl Iterator<Item = &'a Verdict> {
-    verdicts.iter().filter(|verdict| {
-        verdict.decision == Decision::Approve
-            && may_approve(request, &verdict.actor(), people).is_ok()
-    })
+    verdicts.iter().filter(|verdict| verdict.counts(request, people))
 }
 
 /// Merges the verdicts that count by person, and assigns a person to each place in the required
 /// groups. The number of missing people is at least the number of places that stay empty.
 fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing {
-    let (approvers, groups_by_verdict): (Vec<Actor>, Vec<&[Principal]>) =
-        counted(request, verdicts, people).map(|one| (one.actor(), &*one.groups)).unzip();
+    let counted: Vec<&Verdict> = counted(request, verdicts, people).collect();
+    let approvers: Vec<Actor> = counted.iter().map(|verdict| verdict.actor()).collect();
     // For each person, the indices of their verdicts.
     let persons = people.persons(&approvers);
     let groups_by_person: Vec<Vec<&Principal>> = persons
         .iter()
-        .map(|indices| indices.iter().flat_map(|index| groups_by_verdict[*index]).collect())
+        .map(|indices| indices.iter().flat_map(|at| counted[*at].current_groups(people)).collect())
         .collect();
     let required = &request.approvers_from;
     let filled = count_represented(required, &groups_by_person);
@@ -160,7 +154,23 @@ fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing 
 
 impl Verdict {
     pub(super) fn actor(&self) -> Actor {
-        Actor { principal: self.approver.clone(), alias: self.alias.clone() }
+        Actor {
+            principal: self.approver.clone(),
+            alias: self.alias.clone(),
+            claimed_names: self.claimed_names.clone(),
+        }
+    }
+
+    /// Whether it approves, and its approver could still give it.
+    pub(super) fn counts(&self, request: &Request, people: &People) -> bool {
+        self.decision == Decision::Approve
+            && !people.has_lost_role(&self.approver)
+            && may_approve(request, &self.actor(), people).is_ok()
+    }
+
+    /// Its required groups, except those that the approver has left.
+    fn current_groups(&self, people: &People) -> impl Iterator<Item = &Principal> {
+        self.groups.iter().filter(|group| !people.has_left(&self.approver, group))
     }
 }
 
@@ -168,7 +178,7 @@ impl Approval {
     /// How many different people have approved the request, or are among `approvers` and may
     /// approve it. The count stops at the quorum.
     pub fn count_eligible(&self, approvers: impl Iterator<Item = Actor>, people: &People) -> usize {
-        let verdicts = self.status.verdicts.iter().map(Verdict::actor);
+        let verdicts = counted(&self.request, &self.status.verdicts, people).map(Verdict::actor);
         let mut eligible: Vec<Actor> = Vec::new();
         for approver in verdicts.chain(approvers) {
             if eligible.len() >= self.request.approvals_required as usize {
@@ -202,6 +212,7 @@ impl Approval {
         let verdict = Verdict {
             approver: approver.principal.clone(),
             alias: approver.alias.clone(),
+            claimed_names: approver.claimed_names.clone(),
             decision: Decision::Approve,
             allow_retry: false,
             reason: Text::empty(),
@@ -267,9 +278,8 @@ mod tests {
             // The count stops at the quorum.
             (vec!["tokens:alice", "tokens:bob", "tokens:carol", "tokens:dave"], 3),
         ] {
-            let approvers = logins
-                .iter()
-                .map(|login| Actor { principal: Principal::parse(login).unwrap(), alias: None });
+            let approvers =
+                logins.iter().map(|login| Actor::new(Principal::parse(login).unwrap(), None));
             let count = approval.count_eligible(approvers, &People::default());
             assert_eq!(count, expected, "{logins:?}");
         }

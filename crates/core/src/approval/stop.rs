@@ -60,9 +60,7 @@ impl Stop {
     /// Whether it applies to the requester of an approval.
     pub fn applies_to_request(&self, approval: &Approval, people: &People) -> bool {
         let request = &approval.request;
-        let principal = request.operation.requested_by.clone();
-        let requester = Actor { principal, alias: request.requester_alias.clone() };
-        self.applies_to(&requester, request.operation.on_behalf_of.as_ref(), people)
+        self.applies_to(&request.requester(), request.operation.on_behalf_of.as_ref(), people)
     }
 
     /// Whether it may name an actor. False positives are possible.
@@ -114,11 +112,13 @@ impl Stop {
     /// Whether it [cancels](Self::cancels) an approval, and applies to its requester.
     pub(super) fn ends(&self, approval: &PartialApproval, people: &People) -> bool {
         let request = &approval.request;
-        let principal = request.operation.requested_by.clone();
-        let requester = Actor { principal, alias: request.requester_alias.clone() };
         approval.status.state.is_open()
             && self.began_after(request.create_time)
-            && self.applies_to(&requester, request.operation.on_behalf_of.as_ref(), people)
+            && self.applies_to(
+                &request.requester(),
+                request.operation.on_behalf_of.as_ref(),
+                people,
+            )
     }
 
     /// The command that cancels an approval for it.
@@ -127,7 +127,7 @@ impl Stop {
     }
 
     pub(super) fn creator(&self) -> Actor {
-        Actor { principal: self.stopped_by.clone(), alias: self.stopped_by_alias.clone() }
+        Actor::new(self.stopped_by.clone(), self.stopped_by_alias.clone())
     }
 
     /// Whether it began after the request. Any approval consumed since then is newer, because the
@@ -178,7 +178,7 @@ mod tests {
     fn bars(people: &People, stopped: &str, actor: &str) -> bool {
         let (principal, alias) = actor.split_once(' ').unwrap_or((actor, ""));
         let principal = Principal::parse(principal).unwrap();
-        stop_of(stopped).may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
+        stop_of(stopped).may_name(&Actor::new(principal, Alias::parse(alias).ok()), people)
     }
 
     const ALICE: [&str; 8] = [

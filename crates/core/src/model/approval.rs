@@ -17,6 +17,7 @@ use super::{
     state::{Decision, OperationResult, State},
     workspace::{Placement, Tags},
 };
+use crate::approval::people::{Actor, ClaimedNames};
 
 /// The terms of a request, which the policy sets when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub struct Terms {
     pub placement: Option<Arc<Placement>>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
+    /// Whether each decision needs a fresh login or a passkey: the policy's `confirm`.
+    pub needs_confirmation: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.
     pub charges: Vec<Charge>,
     /// `None`: the action has no `series_key`.
@@ -60,11 +63,13 @@ pub struct Terms {
 
 impl Terms {
     /// Whether these terms are stricter than the request's in at least one respect: a higher
-    /// quorum, more approvers from any group, or no self-approval. They may be weaker in others.
+    /// quorum, more approvers from any group, no self-approval, or a confirmation. They may be
+    /// weaker in others.
     pub fn are_stricter_than(&self, request: &Request) -> bool {
         request.approvals_required < self.approvals_required
             || has_more_places(&self.approvers_from, &request.approvers_from)
             || request.self_approval && !self.self_approval
+            || self.needs_confirmation && request.needs_confirmation == Some(false)
     }
 }
 
@@ -77,6 +82,8 @@ pub struct Request {
     pub operation: Operation,
     /// The name that the requester's issuer vouches for.
     pub requester_alias: Option<Alias>,
+    /// The names that the requester's token claimed.
+    pub requester_names: ClaimedNames,
     pub reason: Text,
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
@@ -94,6 +101,9 @@ pub struct Request {
     pub escalate_after: Arc<[SignedDuration]>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
+    /// As in [`Terms::needs_confirmation`]. `None` if version 0.1.0 recorded the request, which
+    /// then satisfies either setting.
+    pub needs_confirmation: Option<bool>,
     /// SHA-256 (hex) of the policy under which it was requested.
     pub policy_digest: Arc<str>,
     /// `None` if the action has no `series_key`.
@@ -107,8 +117,19 @@ pub struct Request {
     pub create_time: Timestamp,
 }
 
-/// The part of an approval that changes. Events record all of it, except the consumer's key and the
-/// time of the next escalation.
+impl Request {
+    /// The calling principal, with the other names in its credential.
+    pub fn requester(&self) -> Actor {
+        Actor {
+            principal: self.operation.requested_by.clone(),
+            alias: self.requester_alias.clone(),
+            claimed_names: self.requester_names.clone(),
+        }
+    }
+}
+
+/// The part of an approval that changes. Events record all of it, except the consumer's key, the
+/// approvers' claimed names and the time of the next escalation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ApprovalStatus {
     pub state: State,
@@ -204,6 +225,10 @@ pub struct Verdict {
     /// The name that the approver's issuer vouches for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias: Option<Alias>,
+    /// The names that the approver's token claimed. They are stored beside the verdicts, because a
+    /// server of version 0.1.0 would drop them when it writes the verdicts back.
+    #[serde(skip)]
+    pub claimed_names: ClaimedNames,
     pub decision: Decision,
     /// Whether a denial only asks for a change, and so has no cooldown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -18,6 +18,7 @@ use super::{
     operation::OperationKey,
     series::SeriesHash,
 };
+use crate::approval::people::{Actor, ClaimedNames};
 
 /// An entry that is about to be appended to a log.
 pub type NewEntry = Entry<PartialApproval>;
@@ -31,11 +32,23 @@ pub struct RequestSummary {
     /// As in [`Operation::denial_hash`](super::operation::Operation::denial_hash).
     pub denial_hash: RequestHash,
     pub requester_alias: Option<Alias>,
+    pub requester_names: ClaimedNames,
     pub series: Option<SeriesHash>,
     pub first_request_time: Option<Timestamp>,
     /// Whether it has a [`Request::excess`].
     pub is_over_budget: bool,
     pub create_time: Timestamp,
+}
+
+impl RequestSummary {
+    /// The calling principal, with the other names in its credential.
+    pub fn requester(&self) -> Actor {
+        Actor {
+            principal: self.operation.requested_by.clone(),
+            alias: self.requester_alias.clone(),
+            claimed_names: self.requester_names.clone(),
+        }
+    }
 }
 
 /// An approval that may lack its context, its requester's reasons and its terms. Answers need an
@@ -91,6 +104,7 @@ impl From<Approval> for PartialApproval {
             operation: request.operation.key(),
             denial_hash: request.operation.denial_hash,
             requester_alias: request.requester_alias.clone(),
+            requester_names: request.requester_names.clone(),
             series: request.series,
             first_request_time: request.first_request_time,
             is_over_budget: request.excess.is_some(),

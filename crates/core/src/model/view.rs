@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::{approval::Approval, series::Run};
+use crate::approval::people::ClaimedNames;
 
 /// The result of reading an approval, or of a command on it. Rules take only the [`Approval`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub struct LiftedDenial {
     pub lifted_by: Principal,
     /// The name that the principal's issuer vouched for.
     pub alias: Option<Alias>,
+    #[serde(default)]
+    pub claimed_names: ClaimedNames,
     /// When the cooldown would have ended.
     pub end_time: Timestamp,
 }

@@ -4,14 +4,19 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{
     digest::RequestHash,
-    names::{Action, Alias, Namespace, OnBehalfOf, Principal, Text},
+    names::{Alias, Namespace, OnBehalfOf, Principal, Text},
     selector::Selector,
 };
 use approval_core::{
-    approval::{Decision, Operation, people::Actor, signature::Signature, transition::Command},
+    approval::{
+        Decision, Operation, Request,
+        people::{Actor, ClaimedNames},
+        signature::Signature,
+        transition::Command,
+    },
     error::Error,
 };
-use approval_policy::{Binding, Confirmation, Policy};
+use approval_policy::{Binding, Policy};
 use approval_runtime::certificate::Certificate;
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -41,6 +46,11 @@ fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
     age <= MAX_LOGIN_AGE && age >= -jwt::LEEWAY
 }
 
+/// Fails with [`Error::LoginRequired`] unless there is a fresh login.
+pub(super) fn check_login(login: Option<Timestamp>, now: Timestamp) -> Result<(), Error> {
+    if login.is_some_and(|time| is_fresh(time, now)) { Ok(()) } else { Err(Error::LoginRequired) }
+}
+
 /// An authenticated caller, making a call under the current policy. It comes only from a credential
 /// ([`Access::authenticate`]), or from a session ([`SignIn::caller`](super::SignIn::caller)).
 ///
@@ -68,6 +78,7 @@ pub struct Caller {
     credential: Credential,
     expires: Option<Timestamp>,
     alias: Option<Alias>,
+    claimed_names: ClaimedNames,
     may_approve: bool,
     login_time: Option<Timestamp>,
     missing_groups_reason: Option<String>,
@@ -94,6 +105,7 @@ impl Caller {
             groups,
             expires,
             alias,
+            claimed_names,
             may_approve,
             login_time,
             missing_groups_reason,
@@ -108,6 +120,7 @@ impl Caller {
             credential,
             expires,
             alias,
+            claimed_names,
             may_approve,
             login_time,
             missing_groups_reason,
@@ -271,7 +284,11 @@ impl Caller {
 
     /// The caller as an [`Actor`], for the rules about people.
     pub fn actor(&self) -> Actor {
-        Actor { principal: self.principal.clone(), alias: self.alias.clone() }
+        Actor {
+            principal: self.principal.clone(),
+            alias: self.alias.clone(),
+            claimed_names: self.claimed_names.clone(),
+        }
     }
 
     /// The command for the caller's verdict. The approver and the groups come from the credential,
@@ -294,16 +311,16 @@ impl Caller {
         }
     }
 
-    /// Checks that the caller has given the confirmation that the policy requires to decide on an
-    /// action.
+    /// Checks that the caller has given the confirmation that a decision on a request needs.
     ///
     /// # Errors
     ///
     /// [`Error::LoginRequired`] if the policy requires a more recent login.
-    pub fn confirm(&self, action: &Action, now: Timestamp) -> Result<(), Error> {
-        match self.policy.confirmation(action) {
-            None => Ok(()),
-            Some(Confirmation::Login) => self.check_login(now),
+    pub fn confirm(&self, request: &Request, now: Timestamp) -> Result<(), Error> {
+        if self.policy.needs_confirmation(request) {
+            check_login(self.login_time, now)
+        } else {
+            Ok(())
         }
     }
 
@@ -313,12 +330,7 @@ impl Caller {
     ///
     /// [`Error::LoginRequired`] if the policy requires a more recent login.
     pub fn confirm_all(&self, now: Timestamp) -> Result<(), Error> {
-        if self.policy.has_confirmations() { self.check_login(now) } else { Ok(()) }
-    }
-
-    fn check_login(&self, now: Timestamp) -> Result<(), Error> {
-        let is_good = self.login_time.is_some_and(|time| is_fresh(time, now));
-        if is_good { Ok(()) } else { Err(Error::LoginRequired) }
+        if self.policy.has_confirmations() { check_login(self.login_time, now) } else { Ok(()) }
     }
 
     /// The workspaces of a namespace for which the caller may make this call.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
-    approval::{Approval, people::People, transition::Command},
+    approval::{Approval, Request, people::People},
     error::Error,
 };
 use approval_policy::Policy;
@@ -14,6 +14,7 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{
     Access, Caller,
+    caller::check_login,
     permissions::{Grant, READERS_AND_REQUESTER, refusal},
 };
 use crate::{
@@ -42,16 +43,12 @@ impl Commits {
 pub(crate) struct ScopeCheck {
     /// Holds the grants of the call, and the bindings that they apply to.
     caller: Box<Caller>,
-    /// Whether the policy can require a confirmation for the command.
-    must_confirm: bool,
 }
 
 impl ScopeCheck {
     /// `None` if the caller may run the command on every approval, as most approvers may.
-    fn of(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<Self> {
-        let must_confirm = command.needs_confirmation() && caller.policy().has_confirmations();
-        (must_confirm || !caller.is_allowed_for_all(namespace))
-            .then(|| Self { caller: Box::new(caller.clone()), must_confirm })
+    fn of(caller: &Caller, namespace: &Namespace) -> Option<Self> {
+        (!caller.is_allowed_for_all(namespace)).then(|| Self { caller: Box::new(caller.clone()) })
     }
 
     /// Checks that the caller may run the command on this approval. `path` is the approval's
@@ -62,7 +59,6 @@ impl ScopeCheck {
         &self,
         approval: &Approval,
         path: &'a [WorkspaceId],
-        now: Timestamp,
     ) -> Result<Option<&'a WorkspaceId>, Error> {
         let caller = &self.caller;
         let request = &approval.request;
@@ -75,10 +71,6 @@ impl ScopeCheck {
         covering(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
         let scope =
             covering(caller.accepted_grants()).ok_or_else(|| refusal(caller.accepted_grants()))?;
-
-        if self.must_confirm {
-            caller.confirm(&request.operation.action, now)?;
-        }
         Ok(scope.nearest_root(path))
     }
 }
@@ -107,6 +99,10 @@ impl std::fmt::Debug for ScopeCheck {
 #[derive(Clone, Debug)]
 pub struct CommitPermissions {
     pub(crate) people: Arc<People>,
+    /// The caller's policy. The service's own work has none, so it needs no confirmation and never
+    /// revokes an approval because of a [lapse](Policy::lapses).
+    pub(crate) policy: Option<Arc<Policy>>,
+    login_time: Option<Timestamp>,
     /// The version of the policy and tokens that the permissions were checked against.
     commits: Commits,
     /// When the credential expires.
@@ -126,6 +122,8 @@ impl Caller {
     pub fn commit_permissions(&self) -> CommitPermissions {
         CommitPermissions {
             people: self.policy().people().clone(),
+            policy: Some(self.policy().clone()),
+            login_time: self.login_time(),
             commits: self.commits().clone(),
             expires: self.expires(),
             is_certificate: self.certificate().is_some(),
@@ -136,12 +134,8 @@ impl Caller {
     }
 
     /// The permissions for a command on an approval. The executor checks the caller's scope.
-    pub fn command_permissions(
-        &self,
-        namespace: &Namespace,
-        command: &Command,
-    ) -> CommitPermissions {
-        let scope_check = ScopeCheck::of(self, namespace, command);
+    pub fn command_permissions(&self, namespace: &Namespace) -> CommitPermissions {
+        let scope_check = ScopeCheck::of(self, namespace);
         CommitPermissions { scope_check, ..self.commit_permissions() }
     }
 
@@ -163,6 +157,8 @@ impl CommitPermissions {
     pub fn unchecked() -> Self {
         Self {
             people: Arc::default(),
+            policy: None,
+            login_time: None,
             commits: Commits::default(),
             expires: None,
             is_certificate: false,
@@ -187,6 +183,14 @@ impl CommitPermissions {
     /// compares the terms first.
     pub fn with_terms_check(self, policy: Arc<Policy>) -> Self {
         Self { terms_check: Some(policy), ..self }
+    }
+
+    /// As [`Caller::confirm`].
+    pub(crate) fn confirm(&self, request: &Request, now: Timestamp) -> Result<(), Error> {
+        match &self.policy {
+            Some(policy) if policy.needs_confirmation(request) => check_login(self.login_time, now),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Whether the caller may run the command only on some approvals.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use approval_api::names::{Alias, Principal};
-use approval_core::error::Error;
-use approval_policy::Policy;
+use approval_core::{approval::people::ClaimedNames, error::Error};
+use approval_policy::{KnownCredentials, Policy};
 use approval_runtime::{certificate::Certificate, token::TokenHash};
 use jiff::{SignedDuration, Timestamp};
 
@@ -79,6 +79,7 @@ pub struct Identity {
     pub expires: Option<Timestamp>,
     /// The value of the issuer's `alias_claim`.
     pub alias: Option<Alias>,
+    pub claimed_names: ClaimedNames,
     /// False if the issuer has an `alias_claim` and the token lacks it, because the person is then
     /// unknown.
     pub may_approve: bool,
@@ -97,6 +98,7 @@ impl Identity {
             groups: Vec::new(),
             expires,
             alias: None,
+            claimed_names: ClaimedNames::default(),
             may_approve: true,
             login_time: None,
             missing_groups_reason: None,
@@ -113,6 +115,13 @@ impl Access {
         mtls: Option<mtls::SubjectKind>,
         policy: Arc<Policy>,
     ) -> Self {
+        let without_groups = [PASSKEYS].into_iter().chain(mtls.map(|_| mtls::AUTHENTICATOR));
+        let credentials = KnownCredentials {
+            tokens: tokens.by_holder(),
+            issuers: issuers.names().map(str::to_owned).collect(),
+            without_groups: without_groups.map(str::to_owned).collect(),
+        };
+        let policy = Arc::new(Arc::unwrap_or_clone(policy).with_credentials(credentials));
         Self { tokens, issuers: Arc::new(issuers), mtls, policy, commits: Commits::default() }
     }
 

@@ -8,6 +8,7 @@ use approval_api::{
 };
 use approval_core::error::Error;
 use approval_policy::{
+    KnownToken,
     file::TokenNames,
     parse::document::{self, FileError, FileErrors},
 };
@@ -121,6 +122,15 @@ impl Tokens {
     /// The principal of each token, including expired ones.
     pub fn holders(&self) -> impl Iterator<Item = &Principal> {
         self.by_hash.values().map(|identity| &identity.principal)
+    }
+
+    /// The tokens of each principal, including expired ones.
+    pub(super) fn by_holder(&self) -> HashMap<Principal, Vec<KnownToken>> {
+        let mut tokens: HashMap<Principal, Vec<KnownToken>> = HashMap::new();
+        for Identity { principal, groups, expires, .. } in self.by_hash.values().cloned() {
+            tokens.entry(principal).or_default().push(KnownToken { groups, expires });
+        }
+        tokens
     }
 
     /// The subjects and groups of all tokens, including expired ones.

@@ -43,11 +43,11 @@ async fn recount(
     executor: &Executor,
     permissions: &CommitPermissions,
 ) -> Result<(), Error> {
-    let distrusted = &permissions.people.distrusted;
-    if distrusted.is_empty() {
+    let people = &permissions.people;
+    if people.distrusted.is_empty() {
         return Ok(());
     }
-    for (namespace, id) in store.approved_by(distrusted).await? {
+    for (namespace, id) in store.approved_by(|approver| people.is_distrusted(approver)).await? {
         let recounted =
             executor.own_command(&namespace, id, Command::Recount, permissions.clone()).await?;
         tracing::info!(%namespace, %id, state = recounted.state().as_str(),

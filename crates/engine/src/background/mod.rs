@@ -16,11 +16,13 @@ mod distrust;
 mod history_change;
 mod pending_count;
 mod retention;
+mod roleless_passkeys;
 mod shell_analyses;
 pub mod signer;
 pub mod stops;
 
 pub use distrust::revoke_distrusted;
+pub use roleless_passkeys::remove_roleless_passkeys;
 pub use shell_analyses::forget_unused_analyses;
 
 /// The periodic jobs that need only the database.

@@ -22,7 +22,7 @@ use super::{
     in_doubt::find_outcome,
     job::{self, Effect, Job},
     queue::Lane,
-    steps::decide_jobs,
+    steps::{decide_jobs, needing_paths},
 };
 use crate::retry::log_retry;
 
@@ -171,7 +171,8 @@ struct Ended {
 /// Decides all jobs in one transaction.
 async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended, StoreError> {
     let Shared { store, seen, .. } = shared;
-    let (tx, reads) = lock_and_read(store, jobs, lane).await?;
+    let (tx, mut reads) = lock_and_read(store, jobs, lane).await?;
+    tx.read_paths(&needing_paths(jobs, &reads), &mut reads).await?;
     let heads = reads.heads.clone();
     update_stuck_logs(shared, jobs, &reads, lane);
 

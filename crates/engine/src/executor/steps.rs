@@ -2,14 +2,16 @@
 //! replies. A job becomes a step only if the batch holds the locks that the job needs, and the
 //! caller's permissions are still valid.
 
-use std::{collections::BTreeMap, mem};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
 use approval_api::names::WorkspaceId;
 use approval_core::{
     approval::{
-        ApprovalKey, State,
+        Approval, ApprovalKey, State,
         batch::{Changes, Snapshot, Step, apply_steps},
         gate::RequireInputs,
+        people::People,
+        transition::Command,
     },
     error::Error,
 };
@@ -39,10 +41,46 @@ enum Exclusion {
     Refused(Error),
 }
 
+/// The approvals that seem to have a verdict that no longer counts, and whose workspace's ancestors
+/// were not read. The approver's role may have moved to one of those.
+pub(super) fn needing_paths(jobs: &[Job], reads: &BatchReads) -> Vec<ApprovalKey> {
+    let mut keys = Vec::new();
+    for job in jobs {
+        if let Some(policy) = &job.permissions.policy
+            && let Some(approval) = counted_approval(job, reads)
+            && !reads.paths.contains_key(&approval.key())
+            && !policy.lapses(&approval, &[]).is_empty()
+        {
+            keys.push(approval.key());
+        }
+    }
+    keys
+}
+
+/// The approval whose verdicts a job may count.
+fn counted_approval(job: &Job, reads: &BatchReads) -> Option<Approval> {
+    match job.target() {
+        Some(key) => reads.snapshot.whole(&key).ok(),
+        None => reads.inputs.get(&job.id)?.open.clone(),
+    }
+}
+
+/// The people of the job's policy, and what the approvers of its approval have lost since.
+fn people_for(job: &Job, reads: &BatchReads) -> Arc<People> {
+    match (&job.permissions.policy, counted_approval(job, reads)) {
+        (Some(policy), Some(approval)) => {
+            let path = reads.paths.get(&approval.key()).map(Vec::as_slice).unwrap_or_default();
+            policy.people_for(&approval, path)
+        }
+        _ => job.permissions.people.clone(),
+    }
+}
+
 /// Lets the rules decide the jobs that are ready, and prepares the replies. Returns the changes to
 /// write, and for each step a guard that makes a policy reload wait. Keep the guards until the
 /// outcome of COMMIT is known.
 pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
+    let people: Vec<Arc<People>> = jobs.iter().map(|job| people_for(job, &reads)).collect();
     // The steps own the inputs and borrow the paths, so move both out of `reads`.
     let mut inputs = mem::take(&mut reads.inputs);
     let paths = mem::take(&mut reads.paths);
@@ -50,8 +88,8 @@ pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commi
     let mut steps = Vec::new();
     let mut reload_guards = Vec::new();
     let mut exclusions = BTreeMap::new();
-    for job in &*jobs {
-        match admit(job, inputs.remove(&job.id), &reads, &paths) {
+    for (job, people) in jobs.iter().zip(&people) {
+        match admit(job, people, inputs.remove(&job.id), &reads, &paths) {
             Ok(Ready { step, reload_guard }) => {
                 steps.push((job.id, step));
                 reload_guards.push(reload_guard);
@@ -79,6 +117,7 @@ pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commi
 /// to the gate and the batch has locked the call's approvals.
 fn admit<'a>(
     job: &'a Job,
+    people: &'a People,
     inputs: Option<RequireInputs>,
     reads: &BatchReads,
     paths: &'a BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
@@ -87,7 +126,6 @@ fn admit<'a>(
         return Err(Exclusion::Blocked);
     }
 
-    let people = &*job.permissions.people;
     match &job.task {
         Task::Require(call, _) => {
             let inputs = Box::new(inputs.ok_or(Exclusion::Blocked)?);
@@ -100,6 +138,7 @@ fn admit<'a>(
             let path = paths.get(&key).map(Vec::as_slice).unwrap_or_default();
             let role_workspace =
                 check_scope(job, &key, path, &reads.snapshot).map_err(Exclusion::Refused)?;
+            check_confirmation(job, command, &key, &reads.snapshot).map_err(Exclusion::Refused)?;
             if may_be_outdated(job, &key, &reads.snapshot) {
                 return Err(Exclusion::SentBack(RetryCause::TermsUnchecked));
             }
@@ -146,7 +185,21 @@ fn check_scope<'a>(
     snapshot: &Snapshot,
 ) -> Result<Option<&'a WorkspaceId>, Error> {
     let Some(scope_check) = &job.permissions.scope_check else { return Ok(None) };
-    scope_check.check(&snapshot.whole(key)?, path, Timestamp::now())
+    scope_check.check(&snapshot.whole(key)?, path)
+}
+
+/// Checks the caller's fresh login or passkey, if the command and its request need one.
+fn check_confirmation(
+    job: &Job,
+    command: &Command,
+    key: &ApprovalKey,
+    snapshot: &Snapshot,
+) -> Result<(), Error> {
+    if !command.needs_confirmation() {
+        return Ok(());
+    }
+    // Login times use this server's clock.
+    job.permissions.confirm(&snapshot.whole(key)?.request, Timestamp::now())
 }
 
 /// Whether the job approves a pending request that was made under an older policy, and the current

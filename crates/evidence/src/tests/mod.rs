@@ -66,6 +66,7 @@ fn events() -> Vec<Event> {
             Some(person),
         ),
         requester_alias: None,
+        requester_names: Default::default(),
         reason: text("nobody has used it since May\n\u{1b}[2J"),
         approvals_required: 1,
         approvers_from: [].into(),
@@ -75,6 +76,7 @@ fn events() -> Vec<Event> {
         deny_cooldown: SignedDuration::from_hours(1),
         escalate_after: [SignedDuration::from_hours(4)].into(),
         self_approval: false,
+        needs_confirmation: Some(false),
         policy_digest: "00ff".into(),
         series: None,
         first_request_time: None,
@@ -108,6 +110,7 @@ fn events() -> Vec<Event> {
     let verdict = Verdict {
         approver,
         alias: None,
+        claimed_names: Default::default(),
         decision,
         allow_retry: false,
         reason,

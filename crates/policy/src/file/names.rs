@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::Principal;
+use approval_core::approval::case_fold::fold;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -82,7 +83,7 @@ pub fn unknown_names(text: &str, known: &KnownNames) -> Vec<FileError> {
         Ok(file) => file,
         Err(errors) => return errors,
     };
-    let distrusted = file.distrusted.iter().map(|name| name.get_ref().as_str()).collect();
+    let distrusted = file.distrusted.iter().map(|name| fold(name.get_ref())).collect();
     let newlines = Vec::from_iter(text.match_indices('\n').map(|(position, _)| position));
     let mut seen = BTreeSet::new();
     let mut warnings = Vec::new();
@@ -106,7 +107,7 @@ impl KnownNames {
         &self,
         name: &Principal,
         usage: Usage,
-        distrusted: &BTreeSet<&str>,
+        distrusted: &BTreeSet<String>,
     ) -> Option<String> {
         let authenticator = name.authenticator();
         if !self.authenticators.contains(authenticator) {
@@ -140,20 +141,9 @@ impl KnownNames {
             }
             // After a theft, the name is distrusted and its token is deleted.
             Usage::Principal => (!subjects.contains(subject)
-                && !distrusted.contains(name.as_str()))
+                && !distrusted.contains(&fold(name.as_str())))
             .then(|| format!("no token has the subject {name}, so it matches no caller")),
-            Usage::Distrusted if subjects.contains(subject) => None,
-            Usage::Distrusted => {
-                let lowercase = subject.to_lowercase();
-                let similar = subjects.iter().filter(|other| other.to_lowercase() == lowercase);
-                let trusted = similar
-                    .map(|other| format!("{TOKENS}:{other}"))
-                    .find(|other| !distrusted.contains(other.as_str()))?;
-                Some(format!(
-                    "{trusted} is still trusted, because {name} differs in case; if you meant \
-                     that token, distrust {trusted} too"
-                ))
-            }
+            Usage::Distrusted => None,
         }
     }
 }
@@ -214,8 +204,7 @@ mod tests {
         for (rest, count) in [
             ("['tokens:alice']", 0),
             ("['tokens:bob']; [[people]]; name = 'bob'; principals = ['tokens:bob']", 0),
-            ("['tokens:Alice', 'tokens:alice']", 0),
-            ("['tokens:Alice']", 1),
+            ("['tokens:Bob']; [[people]]; name = 'bob'; principals = ['tokens:bob']", 0),
             ("['token:alice', 'token:alice']", 1),
         ] {
             let found = warnings(&format!("distrusted = {rest}"));

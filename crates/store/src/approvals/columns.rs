@@ -1,13 +1,15 @@
 //! The columns of `approvals`. The statements that read or write a complete approval derive their
 //! lists and parameters from [`COLUMNS`]. [`super::decode`] reads the resulting rows.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use approval_api::{
     digest::RequestHash,
     names::{Alias, OnBehalfOf, WorkspaceId},
 };
-use approval_core::approval::{Approval, OperationResult, PartialApproval, series::SeriesHash};
+use approval_core::approval::{
+    Approval, OperationResult, PartialApproval, Verdict, people::ClaimedNames, series::SeriesHash,
+};
 use tokio_postgres::{
     Statement,
     types::{Json, ToSql},
@@ -56,6 +58,8 @@ static COLUMNS: &[Column] = &[
         each!(|a| a.request.requester_alias.as_ref().map(Alias::as_str)),
     )
     .in_partial(),
+    request("requester_names", "jsonb", each!(|a| claimed_names(&a.request.requester_names)))
+        .in_partial(),
     request("reason", "text", each!(|a| a.request.reason.as_str())),
     request("approvals_required", "integer", each!(|a| a.request.approvals_required.cast_signed())),
     request("approved_ttl_ms", "bigint", each!(|a| milliseconds(a.request.approved_ttl))),
@@ -66,6 +70,7 @@ static COLUMNS: &[Column] = &[
         each!(|a| Json(column(&a.request.escalate_after, |delay| milliseconds(*delay)))),
     ),
     request("self_approval", "boolean", each!(|a| a.request.self_approval)),
+    request("needs_confirmation", "boolean", each!(|a| a.request.needs_confirmation)),
     request("policy_digest", "text", each!(|a| &*a.request.policy_digest)),
     request("create_time", "timestamptz", each!(|a| a.request.create_time)).in_partial(),
     request("approvers_from", "jsonb", each!(|a| Json(&*a.request.approvers_from))),
@@ -84,6 +89,12 @@ static COLUMNS: &[Column] = &[
     status("version", "integer", InEvents::Copied, each!(|a| a.status.version.cast_signed()))
         .inserted(),
     status("verdicts", "jsonb", InEvents::Copied, each!(|a| Json(&a.status.verdicts))),
+    status(
+        "approver_names",
+        "jsonb",
+        InEvents::Current,
+        each!(|a| approver_names(&a.status.verdicts)),
+    ),
     Column {
         is_in_partial: false,
         ..status(
@@ -239,6 +250,19 @@ fn array<'a, A, T: ToSql + Send + Sync + 'a>(
     Box::new(column(approvals, |approval| value(approval)))
 }
 
+/// Null if there are none.
+pub(crate) fn claimed_names(names: &ClaimedNames) -> Option<Json<&ClaimedNames>> {
+    if names.is_empty() { None } else { Some(Json(names)) }
+}
+
+/// The claimed names of each approver who has some. Null if nobody has.
+fn approver_names(verdicts: &[Verdict]) -> Option<Json<BTreeMap<&str, &ClaimedNames>>> {
+    let with_names = verdicts.iter().filter(|verdict| !verdict.claimed_names.is_empty());
+    let names: BTreeMap<_, _> =
+        with_names.map(|verdict| (verdict.approver.as_str(), &verdict.claimed_names)).collect();
+    if names.is_empty() { None } else { Some(Json(names)) }
+}
+
 fn series_bytes(hash: &SeriesHash) -> &[u8] {
     hash.as_bytes()
 }
@@ -338,6 +362,7 @@ macro_rules! erased {
         "context = '{}', request_hash = decode(repeat('00', 32), 'hex'), denial_hash = NULL,
     series_hash = NULL, budget_excess = NULL, requested_by = 'erased:erased',
     requester_alias = NULL, on_behalf_of = '', reason = '', additional_reasons = '[]',
+    requester_names = NULL, approver_names = NULL,
     consumed_key = NULL, closed_by_alias = NULL, close_reason = NULL,
     consumed_by = CASE WHEN a.consumed_by IS NOT NULL THEN 'erased:erased' END,
     closed_by = CASE WHEN a.closed_by IS NOT NULL THEN 'erased:erased' END"
@@ -438,7 +463,7 @@ mod tests {
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
             approvers_from condition state version verdicts cooldown_end result escalated_to \
-            cancellation display_digest tags";
+            cancellation display_digest tags needs_confirmation";
         for column in super::COLUMNS.iter().map(|column| column.name) {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);

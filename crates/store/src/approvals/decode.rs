@@ -1,6 +1,6 @@
 //! Reads an approval from a row with the [columns](super::columns) of `approvals`.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::{
     digest::{Context, RequestHash},
@@ -10,6 +10,7 @@ use approval_core::approval::{
     Annotations, Approval, ApprovalStatus, ApprovalView, CancelCause, Closing, Consumption,
     Operation, OperationKey, OperationResult, PartialApproval, Request, RequestSummary, State,
     Verdict,
+    people::ClaimedNames,
     series::{Run, SeriesHash},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -24,6 +25,7 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
         namespace: columns.parse("namespace", Namespace::parse)?,
         operation: operation(columns)?,
         requester_alias: columns.parse_optional("requester_alias", Alias::parse)?,
+        requester_names: columns.optional_json("requester_names")?.unwrap_or_default(),
         reason: columns.parse("reason", Text::parse)?,
         approvals_required: columns.count("approvals_required")?,
         approved_ttl: SignedDuration::from_millis(columns.get("approved_ttl_ms")?),
@@ -35,6 +37,7 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
             .map(SignedDuration::from_millis)
             .collect(),
         self_approval: columns.get("self_approval")?,
+        needs_confirmation: columns.get("needs_confirmation")?,
         policy_digest: columns.get::<&str>("policy_digest")?.into(),
         create_time: columns.get("create_time")?,
         approvers_from: columns.get::<Json<Vec<Principal>>>("approvers_from")?.0.into(),
@@ -97,7 +100,7 @@ fn denial_hash(
 fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     let state = columns.parse("state", str::parse::<State>)?;
     let version = columns.count("version")?;
-    let Json(verdicts): Json<Vec<Verdict>> = columns.get("verdicts")?;
+    let verdicts = read_verdicts(columns)?;
     let expire_time = columns.get("expire_time")?;
     let decide_time = columns.get("decide_time")?;
     let consumption = read_consumption(columns)?;
@@ -119,6 +122,16 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
         escalate_time: columns.get("escalate_time")?,
         stale_time: columns.get("stale_time")?,
     })
+}
+
+fn read_verdicts(columns: &Columns<'_>) -> Result<Vec<Verdict>, StoreError> {
+    let Json(mut verdicts): Json<Vec<Verdict>> = columns.get("verdicts")?;
+    let mut names: BTreeMap<String, ClaimedNames> =
+        columns.optional_json("approver_names")?.unwrap_or_default();
+    for verdict in &mut verdicts {
+        verdict.claimed_names = names.remove(verdict.approver.as_str()).unwrap_or_default();
+    }
+    Ok(verdicts)
 }
 
 fn read_consumption(columns: &Columns<'_>) -> Result<Option<Consumption>, StoreError> {
@@ -174,6 +187,7 @@ pub(crate) fn partial(columns: &Columns<'_>) -> Result<PartialApproval, StoreErr
         denial_hash: denial_hash(columns, operation.request_hash)?,
         operation,
         requester_alias: columns.parse_optional("requester_alias", Alias::parse)?,
+        requester_names: columns.optional_json("requester_names")?.unwrap_or_default(),
         create_time: columns.get("create_time")?,
         series: columns.get::<Option<&[u8]>>("series_hash")?.map(series_hash).transpose()?,
         is_over_budget: columns.optional_json::<IgnoredAny>("budget_excess")?.is_some(),

@@ -59,11 +59,12 @@ CROSS JOIN LATERAL (
     )
 });
 
-/// A chunk of a namespace's open approvals. `is_match` is true if the approval's state is in `$5`
-/// and its verdicts contain one of the patterns in `$4`.
+/// A chunk of a namespace's open approvals. `approvers` is null unless the approval's state is in
+/// `$5` and its verdicts contain one of the patterns in `$4`.
 const OPEN_WITH_VERDICT: &str = "\
 SELECT /* open_with_verdict() */ o.approval_id,
-    a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match
+    CASE WHEN a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[])
+        THEN jsonb_path_query_array(a.verdicts, '$[*].approver') END AS approvers
 FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
@@ -114,23 +115,22 @@ impl Store {
     }
 
     /// The approvals of all namespaces that are in the state `APPROVED`, and have an approving
-    /// verdict from one of these principals.
+    /// verdict from a principal that `is_wanted` selects.
     pub async fn approved_by(
         &self,
-        principals: &[Principal],
+        is_wanted: impl Fn(&Principal) -> bool,
     ) -> Result<Vec<(Namespace, Uuid)>, StoreError> {
-        let verdicts: Vec<Value> = principals
-            .iter()
-            .map(|approver| json!([{ "approver": approver, "decision": Decision::Approve }]))
-            .collect();
-        self.open_with_verdict(&verdicts, &["APPROVED"]).await
+        let approving = [json!([{ "decision": Decision::Approve }])];
+        self.open_with_verdict(&approving, &["APPROVED"], is_wanted).await
     }
 
-    /// The open approvals in one of `states` whose verdicts contain one of the JSON patterns.
+    /// The open approvals in one of `states` whose verdicts contain one of the JSON patterns, and
+    /// that have an approver whom `is_wanted` selects.
     pub(crate) async fn open_with_verdict(
         &self,
         verdicts: &[Value],
         states: &[&str],
+        is_wanted: impl Fn(&Principal) -> bool,
     ) -> Result<Vec<ApprovalKey>, StoreError> {
         let mut matching = Vec::new();
         for namespace in self.namespaces().await? {
@@ -144,7 +144,12 @@ impl Store {
                 for row in &rows {
                     let columns = Columns::of(row);
                     last = columns.get("approval_id")?;
-                    if columns.get("is_match")? {
+                    // A damaged row must not hide the others, so invalid approvers are skipped.
+                    let approvers: Vec<Value> =
+                        columns.optional_json("approvers")?.unwrap_or_default();
+                    let mut approvers =
+                        approvers.iter().filter_map(|one| Principal::parse(one.as_str()?).ok());
+                    if approvers.any(|approver| is_wanted(&approver)) {
                         matching.push((namespace.clone(), last));
                     }
                 }

@@ -27,6 +27,7 @@ use crate::{
         append::{Committed, NewEvents},
         columns::APPEND,
     },
+    workspaces,
 };
 pub use crate::{
     lock_mode::LockMode,
@@ -84,6 +85,18 @@ impl BatchTransaction {
         heads: BTreeMap<Namespace, i64>,
     ) -> Result<NewEvents<'a>, StoreError> {
         NewEvents::new(&self.0, entries, heads)
+    }
+
+    /// Adds the paths of more approvals to [`BatchReads::paths`]. It takes a round trip, unless
+    /// there are no `keys`.
+    pub async fn read_paths(
+        &self,
+        keys: &[ApprovalKey],
+        reads: &mut BatchReads,
+    ) -> Result<(), StoreError> {
+        let placements = workspaces::placements_of_approvals(&self.0, keys).await?;
+        reads.add_paths(placements);
+        Ok(())
     }
 
     /// Commits without writing anything.

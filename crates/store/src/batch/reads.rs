@@ -128,6 +128,17 @@ pub struct BatchReads {
     pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
 }
 
+impl BatchReads {
+    pub(super) fn add_paths(&mut self, placements: Vec<(ApprovalKey, Placement)>) {
+        for (key, placement) in placements {
+            if let Some(approval) = self.snapshot.approvals.get(&key) {
+                let workspace = &approval.request.operation.workspace_id;
+                self.paths.insert(key, workspaces::into_path(placement, workspace));
+            }
+        }
+    }
+}
+
 /// Every statement that this module can send.
 pub(super) fn statements() -> [&'static str; 15] {
     [
@@ -285,18 +296,13 @@ impl FirstReads {
             inputs.replay_cutoff = inputs.replay_cutoff.max(history.replay_cutoff);
         }
 
-        let mut paths = BTreeMap::new();
-        for (key, placement) in placements {
-            if let Some(approval) = approvals.get(&key) {
-                let workspace = &approval.request.operation.workspace_id;
-                paths.insert(key, workspaces::into_path(placement, workspace));
-            }
-        }
         inputs.retain(|job, _| !blocked_calls.contains(job));
         heads.retain(|namespace, _| locked_logs.contains(namespace));
         let series = series.by_key;
         let snapshot = Snapshot { approvals, series, stops, removed_passkeys, lifted_denials, now };
-        Ok(BatchReads { heads, snapshot, blocked, inputs, paths })
+        let mut reads = BatchReads { heads, snapshot, blocked, inputs, paths: BTreeMap::new() };
+        reads.add_paths(placements);
+        Ok(reads)
     }
 }
 

@@ -225,7 +225,9 @@ impl OidcProvider {
             _ => LoginError::Invalid(self.name.clone()),
         })?;
 
-        let lacks_names = identity.missing_groups_reason.is_some() || !identity.may_approve;
+        let lacks_names = identity.missing_groups_reason.is_some()
+            || !identity.may_approve
+            || identity.claimed_names.is_empty();
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
                 Ok(userinfo) => {

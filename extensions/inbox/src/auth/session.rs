@@ -35,10 +35,25 @@ pub(super) fn key_hash(key: &str) -> KeyHash {
 }
 
 pub(crate) fn identity(session: &Session) -> Identity {
-    let Session { principal, groups, alias, may_approve, login_time, expire_time, .. } =
-        session.clone();
+    let Session {
+        principal,
+        groups,
+        alias,
+        claimed_names,
+        may_approve,
+        login_time,
+        expire_time,
+        ..
+    } = session.clone();
     let expires = Some(expire_time);
-    Identity { groups, alias, may_approve, login_time, ..Identity::new(principal, expires) }
+    Identity {
+        groups,
+        alias,
+        claimed_names,
+        may_approve,
+        login_time,
+        ..Identity::new(principal, expires)
+    }
 }
 
 impl Inbox {
@@ -79,6 +94,7 @@ impl Inbox {
             principal,
             groups,
             alias,
+            claimed_names,
             may_approve,
             login_time,
             missing_groups_reason,
@@ -99,6 +115,7 @@ impl Inbox {
             principal,
             groups,
             alias,
+            claimed_names,
             may_approve,
             login_time,
             login_for,

@@ -160,7 +160,7 @@ fn remove_login(config: &Config, login: &Principal) -> Result<()> {
     let read = named_by(file);
     let edit = Edit::new(file, |text| {
         let mut text = policy::without_bindings(text, &[login.as_str()])?;
-        if !policy::parse(&text, &read)?.people().distrusted.contains(login) {
+        if !policy::parse(&text, &read)?.people().is_distrusted(login) {
             text = toml_text::distrust(&text, login.as_str())?;
         }
         let has_roles = policy::parse(&text, &read)?.named_roles().contains_key(login);

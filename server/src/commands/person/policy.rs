@@ -32,7 +32,7 @@ fn bound(policy: &Policy) -> impl Iterator<Item = &Principal> {
 }
 
 fn actor(principal: &Principal) -> Actor {
-    Actor { principal: principal.clone(), alias: None }
+    Actor::new(principal.clone(), None)
 }
 
 /// The policy in which the person approves as the other people with passkeys do.
@@ -40,7 +40,8 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
     let old = parse(text, read)?;
     let principals = standard_principals(name)?;
     let listed = old.people().listed.iter().flat_map(|person| &person.principals);
-    let mut known = bound(&old).chain(listed).chain(&old.people().distrusted);
+    let distrusted = principals.iter().filter(|one| old.people().is_distrusted(one));
+    let mut known = bound(&old).chain(listed).chain(distrusted);
     if let Some(principal) = known.find(|principal| principals.contains(principal)) {
         bail!(
             "it already names {principal}; for another passkey, run `passkeys invite {name}`, and \
@@ -133,15 +134,20 @@ pub(super) fn remove(
         Ok(text) => (text, None),
         Err(why) => (text.to_owned(), Some(format!("{why:#}"))),
     };
-    // Removing a passkey voids its verdicts. Those of other principals need the policy.
+    // Removing a passkey voids its verdicts. Those of other principals would count through a group,
+    // or once somebody else gets the name.
     for principal in principals.iter().filter(|one| one.authenticator() != PASSKEYS) {
         let may_have_approved =
             listed.contains(&principal) || roles(&old, principal).contains(&Role::Approver);
-        if may_have_approved && !old.people().distrusted.contains(principal) {
+        if may_have_approved && !old.people().is_distrusted(principal) {
             let distrusting = toml_text::distrust(&text, principal.as_str())?;
             match parse(&distrusting, read) {
                 Ok(_) => text = distrusting,
-                Err(_) => kept_permissions.push(format!("the verdicts of {principal} still count")),
+                Err(_) if is_external(principal) => {
+                    kept_permissions.push(format!("the verdicts of {principal} may still count"));
+                }
+                // The verdicts of a token stop counting when it is removed.
+                Err(_) => {}
             }
         }
     }

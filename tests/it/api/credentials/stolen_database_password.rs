@@ -96,7 +96,8 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
 const GRANTED: &str = "
     adopt_history() EXECUTE; adopt_timeline() EXECUTE;
     approvals SELECT; approvals.action INSERT; approvals.additional_reasons UPDATE; approvals.approvals_required INSERT;
-    approvals.approved_ttl_ms INSERT; approvals.approvers_from INSERT; approvals.budget_excess INSERT;
+    approvals.approved_ttl_ms INSERT; approvals.approver_names UPDATE;
+    approvals.approvers_from INSERT; approvals.budget_excess INSERT;
     approvals.cancellation UPDATE; approvals.close_reason UPDATE; approvals.close_time UPDATE;
     approvals.closed_by UPDATE; approvals.closed_by_alias UPDATE;
     approvals.condition INSERT; approvals.consume_time UPDATE; approvals.consumed_by UPDATE;
@@ -106,9 +107,10 @@ const GRANTED: &str = "
     approvals.escalate_after_ms INSERT; approvals.escalate_time INSERT; approvals.escalate_time UPDATE;
     approvals.escalated_to INSERT; approvals.escalated_to UPDATE; approvals.expire_time INSERT;
     approvals.expire_time UPDATE; approvals.first_request_time INSERT; approvals.id INSERT; approvals.namespace INSERT;
-    approvals.on_behalf_of INSERT; approvals.policy_digest INSERT; approvals.reason INSERT;
+    approvals.needs_confirmation INSERT; approvals.on_behalf_of INSERT; approvals.policy_digest INSERT; approvals.reason INSERT;
     approvals.request_hash INSERT; approvals.requested_by INSERT;
-    approvals.requester_alias INSERT; approvals.result UPDATE; approvals.self_approval INSERT; approvals.series_hash INSERT;
+    approvals.requester_alias INSERT; approvals.requester_names INSERT;
+    approvals.result UPDATE; approvals.self_approval INSERT; approvals.series_hash INSERT;
     approvals.stale_time INSERT; approvals.stale_time UPDATE;
     approvals.state INSERT; approvals.state UPDATE; approvals.tags INSERT; approvals.verdicts UPDATE;
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;
@@ -128,9 +130,10 @@ const GRANTED: &str = "
     prune_log() EXECUTE; prune_workspaces() EXECUTE;
     register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
     request_groups.first_time UPDATE; request_groups.last_time UPDATE; request_groups.names UPDATE; request_groups.request_count UPDATE;
-    restores SELECT; schema USAGE;
+    restores SELECT; review_passkeys() EXECUTE; schema USAGE;
     schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE; series.run_time UPDATE;
-    sessions DELETE; sessions SELECT; sessions.alias INSERT; sessions.groups INSERT; sessions.key_hash INSERT;
+    sessions DELETE; sessions SELECT; sessions.alias INSERT; sessions.claimed_names INSERT;
+    sessions.groups INSERT; sessions.key_hash INSERT;
     sessions.login_for INSERT; sessions.login_time INSERT; sessions.may_approve INSERT; sessions.passkey INSERT;
     sessions.principal INSERT; sessions.use_time INSERT; sessions.use_time UPDATE; stop_changes SELECT;
     stops SELECT; stops.aliases INSERT; stops.id INSERT; stops.is_merged INSERT; stops.is_swept UPDATE;

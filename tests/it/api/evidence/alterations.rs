@@ -30,6 +30,10 @@ pub(super) const DISABLE_PROTECTIONS: &str = "
         LOOP EXECUTE format('ALTER TABLE %s ALTER COLUMN %I DROP NOT NULL', c.t, c.attname); END LOOP;
     END $$";
 
+/// The columns of `approvals` that are not part of the recorded history.
+const UNRECORDED_COLUMNS: [&str; 4] =
+    ["erase_time", "requester_names", "approver_names", "needs_confirmation"];
+
 /// Another value for a column of each type.
 pub(super) fn another(column: &str, kind: &str) -> String {
     match kind {
@@ -76,8 +80,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
             format!("CREATE TABLE {table}_before AS SELECT * FROM approval_authority.{table}");
         owner.batch_execute(&copy).await.unwrap();
         for (column, kind) in columns(&owner, table).await {
-            // It is not part of the recorded history.
-            if column == "erase_time" {
+            if UNRECORDED_COLUMNS.contains(&column.as_str()) {
                 continue;
             }
             for row in 0..rows {

@@ -275,7 +275,7 @@ async fn alias_of_a_revoker_is_audited_and_erased() {
     let id = id(&held).parse().unwrap();
     let namespace = Namespace::default_namespace();
     let aliases = ["revoker@example.com".to_owned()];
-    let approver = Actor { principal: principal("alice"), alias: Alias::parse(&aliases[0]).ok() };
+    let approver = Actor::new(principal("alice"), Alias::parse(&aliases[0]).ok());
     let revoke = Command::Revoke { approver, is_identified: true, reason: Text::empty() };
     let executor = Executor::new(site.database.store().with_leaves());
     let answer = executor.command(&namespace, id, revoke, CommitPermissions::unchecked()).await;

@@ -111,10 +111,7 @@ impl SigningDeployment {
             ..stop_of_everything()
         };
         let stop = store.stop(stop).await.unwrap();
-        let resumer = Actor {
-            principal: principal("alice"),
-            alias: Alias::parse("resumer@example.com").ok(),
-        };
+        let resumer = Actor::new(principal("alice"), Alias::parse("resumer@example.com").ok());
         store.resume_if(&stop, &resumer, &[], Text::empty(), |_, _| Ok(())).await.unwrap();
     }
 

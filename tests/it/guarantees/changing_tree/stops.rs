@@ -157,7 +157,7 @@ async fn ungated_call_stays_stopped_before_its_server_polls_the_carried_stop() {
     tenant.admin.put_workspace("w1", "other").await.unwrap();
 
     let call = call();
-    let requester = Actor { principal: principal("backend"), alias: None };
+    let requester = Actor::new(principal("backend"), None);
     let subject = StopSubject { requester, on_behalf_of: None, people: &People::default() };
     let checked = cache.check(&call.namespace, &call.operation, None, &subject).await;
     assert!(matches!(checked, Err(Error::Stopped { .. })), "{checked:?}");

@@ -39,7 +39,7 @@ async fn only_the_stop_that_an_alias_changes_is_read_again() {
     let cache = cache_of(&database);
     let before = read(&cache).await;
 
-    let sam = Actor { principal: principal("7"), alias: Alias::parse("sam@corp.example").ok() };
+    let sam = Actor::new(principal("7"), Alias::parse("sam@corp.example").ok());
     database.store().use_aliases(&sam).unwrap().await.unwrap();
 
     let after = read(&cache).await;

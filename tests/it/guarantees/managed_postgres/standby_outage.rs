@@ -69,7 +69,7 @@ async fn new_aliases_leave_only_one_session_waiting() {
     let _frozen = FrozenCluster::of(&pair.standby);
 
     let callers = ["ann", "ben", "cy", "dee"]
-        .map(|name| Actor { principal: principal(name), alias: Alias::parse(name).ok() });
+        .map(|name| Actor::new(principal(name), Alias::parse(name).ok()));
     join_all(callers.iter().filter_map(|caller| store.use_aliases(caller))).await;
 
     assert_eq!(database.count(&format!("{STUCK} OR wait_event_type = 'Lock'")).await, 1);

@@ -24,8 +24,8 @@ use crate::{
 fn commands() -> [(Command, State); 8] {
     let reason = Text::empty;
     let requester = principal("backend");
-    let approver = Actor { principal: principal("bob"), alias: None };
-    let reporter = Actor { principal: requester.clone(), alias: None };
+    let approver = Actor::new(principal("bob"), None);
+    let reporter = Actor::new(requester.clone(), None);
     let result = OperationResult::Succeeded;
 
     [

@@ -49,7 +49,7 @@ async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Serv
 
     // Bob lifts the denial.
     before_batch(service);
-    let approver = Actor { principal: principal("bob"), alias: None };
+    let approver = Actor::new(principal("bob"), None);
     let lift = Command::LiftDenial { approver, reason: Text::empty(), passkeys: Vec::new() };
     service.command(id, lift).await.unwrap();
 

@@ -3,6 +3,7 @@
 mod confirmations;
 mod invitations;
 mod removal;
+mod roleless;
 mod signatures;
 mod signing_in;
 

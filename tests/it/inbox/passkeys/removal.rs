@@ -11,7 +11,7 @@ use super::{PasskeyInbox, answer, session_cookie, signatures::site_with_evidence
 
 impl PasskeyInbox {
     /// Registers a key that cannot sign, and returns its id and the cookie of its session.
-    async fn session_of(&self, name: &str) -> (Uuid, String) {
+    pub(super) async fn session_of(&self, name: &str) -> (Uuid, String) {
         let principal = Principal::new("passkeys", name).unwrap();
         let owner = self.database.owners_store();
         let id = owner.invite(&principal, &Sha256::digest("secret").into()).await.unwrap();

@@ -202,6 +202,7 @@ async fn sign_in(database: &Database, person: &str) {
         principal,
         groups: Vec::new(),
         alias: None,
+        claimed_names: Default::default(),
         may_approve: true,
         login_time: None,
         login_for: None,

@@ -13,6 +13,7 @@ use super::{Allowance, REPLAY_WINDOW};
 use crate::approval::{
     Approval, Operation, OperationKey, Proxied, Terms,
     budget::{EarlierUse, Usage},
+    people::{Actor, ClaimedNames},
     series::Continuation,
     stop::Stop,
     transition::after,
@@ -72,6 +73,8 @@ pub struct Require {
     /// A second name from the requester's credential, such as an email address. It helps to
     /// recognise one person behind two principals.
     pub requester_alias: Option<Alias>,
+    /// The names that the requester's token claims.
+    pub requester_names: ClaimedNames,
     /// The reason, for approvers to read.
     pub reason: Text,
     /// The idempotency key. All calls for one execution of the operation have the same key.
@@ -83,6 +86,15 @@ pub struct Require {
 }
 
 impl Require {
+    /// The calling principal, with the other names in its credential.
+    pub fn requester(&self) -> Actor {
+        Actor {
+            principal: self.operation.requested_by.clone(),
+            alias: self.requester_alias.clone(),
+            claimed_names: self.requester_names.clone(),
+        }
+    }
+
     /// As in [`Proxied::other_denial_hashes`].
     pub fn other_denial_hashes(&self) -> &[RequestHash] {
         self.proxied.as_ref().map_or(&[], |proxied| &proxied.other_denial_hashes)

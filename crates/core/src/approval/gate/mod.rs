@@ -374,6 +374,7 @@ fn create_request(
             ..call.operation.clone()
         },
         requester_alias: call.requester_alias.clone(),
+        requester_names: call.requester_names.clone(),
         reason: call.reason.clone(),
         approvals_required: terms.approvals_required,
         approvers_from: terms.approvers_from.clone(),
@@ -383,6 +384,7 @@ fn create_request(
         deny_cooldown: terms.deny_cooldown,
         escalate_after: terms.escalate_after.clone(),
         self_approval: terms.self_approval,
+        needs_confirmation: Some(terms.needs_confirmation),
         policy_digest: terms.policy_digest.clone(),
         series: terms.series.as_ref().map(|membership| membership.series),
         first_request_time: inputs.continuation.map(|earlier| earlier.first_request_time),

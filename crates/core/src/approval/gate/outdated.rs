@@ -21,7 +21,7 @@ pub(super) enum Outdated<'a> {
     /// The current policy sets stricter terms than the request has.
     WeakerTerms,
     /// Too few of its verdicts still count. The policy may since have declared that two principals
-    /// are one person, or that an approver is distrusted.
+    /// are one person, or an approver may have lost their role or become distrusted.
     QuorumLost,
 }
 

@@ -7,15 +7,8 @@
 
 use std::sync::Arc;
 
-use approval_api::names::Alias;
-
 use super::{Require, RequireInputs};
-use crate::approval::{
-    Approval, Operation,
-    budget::EarlierUse,
-    people::{Actor, People},
-    stop::Stop,
-};
+use crate::approval::{Approval, budget::EarlierUse, people::People, stop::Stop};
 
 /// Whether a stop refuses a call, or cancels its approval.
 pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
@@ -29,8 +22,7 @@ pub(super) fn active<'a>(
     inputs: &'a RequireInputs,
     people: &People,
 ) -> Option<&'a Arc<Stop>> {
-    let alias = call.requester_alias.as_ref();
-    inputs.stops.iter().find(|stop| !stop.is_resumed && applies_to(stop, call, alias, people))
+    inputs.stops.iter().find(|stop| !stop.is_resumed && applies_to_call(stop, call, people))
 }
 
 /// The first stop that cancels the call's open approval, because it has begun since the request.
@@ -59,28 +51,24 @@ pub(super) fn forbidding_approval_replay<'a>(
     })
 }
 
-/// The first stop that is active, or has begun since the budget was used. A budget use records no
-/// alias, so only the call's alias is compared.
+/// The first stop that is active, or has begun since the budget was used. A budget use records none
+/// of the requester's other names, so only the call's are compared.
 pub(super) fn forbidding_budget_replay<'a>(
     earlier: &EarlierUse,
     call: &Require,
     inputs: &'a RequireInputs,
     people: &People,
 ) -> Option<&'a Arc<Stop>> {
-    let alias = call.requester_alias.as_ref();
     inputs.stops.iter().find(|stop| {
-        (!stop.is_resumed || earlier.time <= stop.stop_time)
-            && applies_to(stop, call, alias, people)
+        (!stop.is_resumed || earlier.time <= stop.stop_time) && applies_to_call(stop, call, people)
     })
 }
 
-fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
-    let Operation { requested_by, on_behalf_of, .. } = &call.operation;
-    let requester = Actor { principal: requested_by.clone(), alias: alias.cloned() };
-    stop.applies_to(&requester, on_behalf_of.as_ref(), people)
+fn applies_to_call(stop: &Stop, call: &Require, people: &People) -> bool {
+    stop.applies_to(&call.requester(), call.operation.on_behalf_of.as_ref(), people)
 }
 
-/// Whether a stop applies to a call or its approval. The call may lack the alias that the approval
+/// Whether a stop applies to a call or its approval. The call may lack the names that the approval
 /// was requested with.
 fn applies_to_call_or_approval(
     stop: &Stop,
@@ -88,6 +76,5 @@ fn applies_to_call_or_approval(
     call: &Require,
     people: &People,
 ) -> bool {
-    let aliases = [&approval.request.requester_alias, &call.requester_alias];
-    aliases.into_iter().any(|alias| applies_to(stop, call, alias.as_ref(), people))
+    applies_to_call(stop, call, people) || stop.applies_to_request(approval, people)
 }

@@ -83,7 +83,7 @@ impl RefundState {
             (RefundStep::Decide(_), 0) => {}
             (RefundStep::Decide(decision), count) => {
                 let verdict = Command::Decide {
-                    approver: Actor { principal: example_principal("alice"), alias: None },
+                    approver: Actor::new(example_principal("alice"), None),
                     decision,
                     reason: Text::empty(),
                     request_hash: None,

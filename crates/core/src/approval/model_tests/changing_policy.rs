@@ -21,10 +21,12 @@ enum Policy {
     TwoApprovers,
     Finance,
     NoSelfApproval,
+    Confirm,
 }
 
 impl Policy {
-    const ALL: [Self; 4] = [Self::Lenient, Self::TwoApprovers, Self::Finance, Self::NoSelfApproval];
+    const ALL: [Self; 5] =
+        [Self::Lenient, Self::TwoApprovers, Self::Finance, Self::NoSelfApproval, Self::Confirm];
 
     fn call(self, person: &str) -> Require {
         let mut call = call(1, REQUESTER, None);
@@ -42,6 +44,7 @@ impl Policy {
             }
             Self::Finance => call.terms.approvers_from = [group()].into(),
             Self::NoSelfApproval => call.terms.self_approval = false,
+            Self::Confirm => call.terms.needs_confirmation = true,
         }
         call
     }
@@ -52,6 +55,7 @@ impl Policy {
             Self::TwoApprovers => request.approvals_required == 2,
             Self::Finance => !request.approvers_from.is_empty(),
             Self::NoSelfApproval => !request.self_approval,
+            Self::Confirm => request.needs_confirmation == Some(true),
         }
     }
 }

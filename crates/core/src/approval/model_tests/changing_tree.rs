@@ -67,7 +67,7 @@ impl TreeState {
     }
 
     fn is_stopped(&self, requester: &str) -> bool {
-        let requester = Actor { principal: example_principal(requester), alias: None };
+        let requester = Actor::new(example_principal(requester), None);
         let stops = self.world.stops_of(&id("leaf"));
         stops
             .iter()
@@ -188,7 +188,7 @@ impl Model for ChangingTree {
             }
             TreeStep::Decide(index, decision) => {
                 let verdict = Command::Decide {
-                    approver: Actor { principal: example_principal("alice"), alias: None },
+                    approver: Actor::new(example_principal("alice"), None),
                     decision,
                     reason: Text::empty(),
                     request_hash: None,

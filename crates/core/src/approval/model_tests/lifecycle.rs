@@ -201,7 +201,7 @@ impl Model for Approvals {
                 }
             }
             ApprovalStep::Decide { on, approver, decision } => {
-                let by = Actor { principal: Principal::parse(approver).unwrap(), alias: None };
+                let by = Actor::new(Principal::parse(approver).unwrap(), None);
                 let groups = if approver.ends_with("alice") { vec![group()] } else { vec![] };
                 let verdict = Command::Decide {
                     approver: by,

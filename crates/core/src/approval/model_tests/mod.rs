@@ -33,6 +33,7 @@ mod examples;
 mod interactions;
 mod lifecycle;
 mod observer;
+mod people;
 mod required_groups;
 mod stolen_passkeys;
 mod world;

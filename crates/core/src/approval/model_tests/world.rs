@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
@@ -16,7 +16,7 @@ use crate::{
         batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
         budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
         gate::{GateOutcome, Require, RequireInputs},
-        people::People,
+        people::{Lapse, People},
         series::{Series, SeriesKey},
         stop::Stop,
         transition::{Command, Transition},
@@ -42,6 +42,8 @@ pub(super) struct World {
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
     pub(super) series: BTreeMap<SeriesKey, Series>,
     pub(super) removed_passkeys: BTreeSet<Uuid>,
+    /// What approvers have lost since their verdicts.
+    pub(super) lapses: Vec<Lapse>,
     /// The lifted denials, by the approval that was denied.
     pub(super) lifted_denials: BTreeMap<ApprovalKey, LiftedDenial>,
 }
@@ -78,6 +80,7 @@ impl World {
             blocks: BTreeMap::new(),
             series: BTreeMap::new(),
             removed_passkeys: BTreeSet::new(),
+            lapses: Vec::new(),
             lifted_denials: BTreeMap::new(),
         }
     }
@@ -97,7 +100,8 @@ impl World {
         inputs: &[Input<'_>],
         first_id: u128,
     ) -> (Vec<Answer>, Vec<Entry>) {
-        let people = &People::default();
+        static UNLISTED: LazyLock<People> = LazyLock::new(People::default);
+        let people = &UNLISTED.with_lapses(self.lapses.clone());
         let key = |index: &usize| self.approvals[*index].key();
         let paths = inputs.iter().map(|input| match input {
             Input::Deadlines(index) => {

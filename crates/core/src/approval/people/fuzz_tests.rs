@@ -57,7 +57,9 @@ fn names_near(people: &People, other: &str) -> Vec<OnBehalfOf> {
 }
 
 fn actor() -> impl Strategy<Value = Actor> {
-    (principal(), option::of(alias())).prop_map(|(principal, alias)| Actor { principal, alias })
+    (principal(), option::of(alias()), vec(text(), 0..2)).prop_map(|(principal, alias, claimed)| {
+        Actor { principal, alias, claimed_names: claimed.iter().map(String::as_str).collect() }
+    })
 }
 
 fn people() -> impl Strategy<Value = People> {
@@ -79,7 +81,10 @@ proptest! {
         });
         let own = actor.aliases().chain([actor.principal.subject()]);
         let mut names: BTreeSet<String> = own.flat_map(name_variants).collect();
-        let namesakes = scan(&people, |person| person.name_variants().any(|one| names.contains(&one)));
+        let namesakes = scan(&people, |person| {
+            person.name_variants().any(|one| names.contains(&one))
+                || actor.claimed_names.match_any(person.names())
+        });
         let related = if listed.is_empty() { &namesakes } else { &listed };
         names.extend(related.iter().flat_map(|index| people.listed[*index].name_variants()));
         let resolved = people.resolve(&actor);

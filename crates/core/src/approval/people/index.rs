@@ -1,8 +1,10 @@
 //! Finds listed people by name, so that a call costs the same however many there are.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use super::{Person, name_variants};
+use approval_api::names::Principal;
+
+use super::{Person, claimed_names, name_variants};
 use crate::approval::{
     case_fold::{NameSet, fold},
     people::target,
@@ -15,23 +17,31 @@ pub(super) struct PeopleIndex {
     by_key: HashMap<String, Vec<usize>>,
     /// The names of all people.
     pub(super) names: NameSet,
+    /// The distrusted principals, folded.
+    pub(super) distrusted: HashSet<String>,
 }
 
 impl PeopleIndex {
-    pub(super) fn new(listed: &[Person]) -> Self {
+    pub(super) fn new(listed: &[Person], distrusted: &[Principal]) -> Self {
         let mut by_key: HashMap<String, Vec<usize>> = HashMap::new();
         for (index, person) in listed.iter().enumerate() {
             let keys: BTreeSet<_> = person
                 .names_and_principals()
                 .flat_map(|name| {
-                    name_variants(name).chain([fold(name)]).chain(target::lookup_keys(name))
+                    name_variants(name)
+                        .chain([fold(name), claimed_names::lookup_key(name)])
+                        .chain(target::lookup_keys(name))
                 })
                 .collect();
             for key in keys {
                 by_key.entry(key).or_default().push(index);
             }
         }
-        Self { by_key, names: listed.iter().flat_map(Person::names).collect() }
+        Self {
+            by_key,
+            names: listed.iter().flat_map(Person::names).collect(),
+            distrusted: distrusted.iter().map(|principal| fold(principal.as_str())).collect(),
+        }
     }
 
     pub(super) fn candidates(&self, keys: impl IntoIterator<Item: AsRef<str>>) -> BTreeSet<usize> {

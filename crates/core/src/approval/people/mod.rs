@@ -4,14 +4,19 @@
 //! Quorums and the rule against self-approval count people. Everything else, such as roles and the
 //! right to withdraw a request, belongs to the principal.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use approval_api::names::{Alias, OnBehalfOf, Principal};
 use serde::Deserialize;
 
+pub use self::claimed_names::ClaimedNames;
 use self::{disjoint_sets::DisjointSets, index::PeopleIndex};
 use super::case_fold::{Words, fold, personal_part, without_mail_domains};
 
+mod claimed_names;
 mod disjoint_sets;
 mod index;
 pub mod target;
@@ -19,14 +24,27 @@ pub mod target;
 /// Separates the values of an issuer's `alias_claim` when a token has several.
 const ALIAS_SEPARATOR: &str = "; ";
 
-/// The people that the policy lists, and the principals it distrusts.
+/// The people that the policy lists, and the principals whose approvals do not count. Cheap to
+/// clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct People {
     /// Each principal and alias appears in at most one entry.
-    pub listed: Vec<Person>,
+    pub listed: Arc<[Person]>,
     /// Principals whose approvals do not count, for example because their credential was stolen.
-    pub distrusted: Vec<Principal>,
-    index: PeopleIndex,
+    /// [`People::is_distrusted`] compares them.
+    pub distrusted: Arc<[Principal]>,
+    index: Arc<PeopleIndex>,
+    /// Applies to one approval: see [`People::with_lapses`].
+    lapses: Vec<Lapse>,
+}
+
+/// Something that an approver had when they gave their verdict, and has lost since.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Lapse {
+    /// The principal may no longer approve the operation, so its verdict does not count.
+    Role(Principal),
+    /// The approver has left a required group, so the verdict no longer fills that group's place.
+    Group { approver: Principal, group: Principal },
 }
 
 /// A person listed in the policy.
@@ -43,12 +61,14 @@ pub struct Person {
     pub aliases: Vec<Alias>,
 }
 
-/// A principal, and the name that its issuer vouches for.
+/// A principal, and the other names in its credential.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Actor {
     pub principal: Principal,
     /// The value of the issuer's `alias_claim`, or several as [`join_aliases`] writes them.
     pub alias: Option<Alias>,
+    /// Unlike the alias, these may be the user's own choice, so they can only cause refusals.
+    pub claimed_names: ClaimedNames,
 }
 
 /// Joins the values of an issuer's `alias_claim` into one alias. Skips values that are not valid
@@ -65,18 +85,25 @@ pub fn join_aliases(values: &[&str]) -> Option<Alias> {
 
 /// The names of an actor's person, and the person's entries in the policy.
 struct ResolvedActor<'a> {
-    principal: &'a Principal,
+    actor: &'a Actor,
     /// The indices in [`People::listed`]. More than one if the principal and an alias belong to
     /// different people.
     listed: Vec<usize>,
-    /// All names of the person, as [`name_variants`].
+    /// The people in `listed`. For an unlisted actor, the listed people who share a name with it.
+    related: Vec<&'a Person>,
+    /// All names of the person except the claimed ones, as [`name_variants`].
     names: BTreeSet<String>,
 }
 
 impl Actor {
+    /// An actor without claimed names.
+    pub fn new(principal: Principal, alias: Option<Alias>) -> Self {
+        Self { principal, alias, claimed_names: ClaimedNames::default() }
+    }
+
     /// A principal that the policy names, or whose credential has no alias.
     pub fn without_alias(principal: &Principal) -> Self {
-        Self { principal: principal.clone(), alias: None }
+        Self::new(principal.clone(), None)
     }
 
     /// The values of the issuer's `alias_claim`.
@@ -88,7 +115,29 @@ impl Actor {
 impl People {
     /// Indexes the people of a policy.
     pub fn new(listed: Vec<Person>, distrusted: Vec<Principal>) -> Self {
-        Self { index: PeopleIndex::new(&listed), listed, distrusted }
+        let index = Arc::new(PeopleIndex::new(&listed, &distrusted));
+        Self { index, listed: listed.into(), distrusted: distrusted.into(), lapses: Vec::new() }
+    }
+
+    /// The same people, for counting the verdicts of the approval that has these lapses.
+    pub fn with_lapses(&self, lapses: Vec<Lapse>) -> Self {
+        Self { lapses, ..self.clone() }
+    }
+
+    pub(super) fn has_lost_role(&self, approver: &Principal) -> bool {
+        self.lapses.iter().any(|lapse| matches!(lapse, Lapse::Role(lost) if lost == approver))
+    }
+
+    pub(super) fn has_left(&self, member: &Principal, left: &Principal) -> bool {
+        self.lapses.iter().any(|lapse| {
+            matches!(lapse, Lapse::Group { approver, group } if approver == member && group == left)
+        })
+    }
+
+    /// Whether the policy distrusts a principal. It ignores case, because an issuer may spell an
+    /// address differently than the operator does.
+    pub fn is_distrusted(&self, principal: &Principal) -> bool {
+        !self.distrusted.is_empty() && self.index.distrusted.contains(&fold(principal.as_str()))
     }
 
     /// Whether two actors appear to be the same person: they share a name, and the policy does not
@@ -111,7 +160,7 @@ impl People {
         let mut by_entry = HashMap::new();
         let mut unlisted_by_name = HashMap::new();
         for (index, actor) in actors.iter().enumerate() {
-            persons.join(index, *by_principal.entry(actor.principal).or_insert(index));
+            persons.join(index, *by_principal.entry(&actor.actor.principal).or_insert(index));
             for entry in &actor.listed {
                 persons.join(index, *by_entry.entry(entry).or_insert(index));
             }
@@ -122,6 +171,14 @@ impl People {
         for (index, actor) in actors.iter().enumerate() {
             for namesake in actor.names.iter().filter_map(|name| unlisted_by_name.get(name)) {
                 persons.join(index, *namesake);
+            }
+            // Claimed names have no single key: `sam` matches two addresses that differ. Only
+            // verdicts have such names, so there are few pairs.
+            if !actor.actor.claimed_names.is_empty() {
+                for (other, _) in actors.iter().enumerate().filter(|(_, other)| actor.may_be(other))
+                {
+                    persons.join(index, other);
+                }
             }
         }
         persons.into_sets()
@@ -157,19 +214,29 @@ impl People {
         self.index.candidates(keys).into_iter().map(|index| (index, &self.listed[index]))
     }
 
-    fn resolve<'a>(&self, actor: &'a Actor) -> ResolvedActor<'a> {
+    fn resolve<'a>(&'a self, actor: &'a Actor) -> ResolvedActor<'a> {
         let listed = self.entries(actor);
         let own = actor.aliases().chain([actor.principal.subject()]);
         let mut names: BTreeSet<String> = own.flat_map(name_variants).collect();
         let related: Vec<&Person> = match &*listed {
             // An unlisted actor can be any listed person with the same name.
-            [] => (self.candidates(&names).map(|(_, person)| person))
-                .filter(|person| person.name_variants().any(|name| names.contains(&name)))
-                .collect(),
+            [] => self.namesakes(&names, &actor.claimed_names),
             listed => listed.iter().map(|index| &self.listed[*index]).collect(),
         };
-        names.extend(related.into_iter().flat_map(Person::name_variants));
-        ResolvedActor { principal: &actor.principal, listed, names }
+        names.extend(related.iter().copied().flat_map(Person::name_variants));
+        ResolvedActor { actor, listed, related, names }
+    }
+
+    /// The listed people who have one of these [`name_variants`], or a name that is claimed.
+    fn namesakes(&self, names: &BTreeSet<String>, claimed: &ClaimedNames) -> Vec<&Person> {
+        let keys = names.iter().cloned().chain(claimed.iter().map(claimed_names::lookup_key));
+        self.candidates(keys)
+            .map(|(_, person)| person)
+            .filter(|person| {
+                person.name_variants().any(|name| names.contains(&name))
+                    || claimed.match_any(person.names())
+            })
+            .collect()
     }
 
     /// Whether a string mentions the person behind an actor by any of their names. It can give
@@ -178,8 +245,9 @@ impl People {
     pub fn mentions(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
         let resolved = self.resolve(actor);
         let words = Words::of(text.as_str());
-        resolved.names.iter().any(|name| words.mentions(name))
-            && !self.names_another_person(text.as_str(), &resolved)
+        let has_name = resolved.names.iter().any(|name| words.mentions(name))
+            || actor.claimed_names.occur_in(text.as_str());
+        has_name && !self.names_another_person(text.as_str(), &resolved)
     }
 
     /// Whether `actor` is listed, and `name` belongs to a different listed person.
@@ -204,9 +272,13 @@ impl People {
     /// resume their own stop. But it ignores domains and paths, which all approvers may share:
     /// otherwise nobody could resume the stop.
     pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
-        let named = Principal::parse(target).map(|principal| Actor { principal, alias: None });
+        let named = Principal::parse(target).map(|principal| Actor::new(principal, None));
         let resolved = self.resolve(actor);
         let names_another = self.names_another_person(target, &resolved);
+        if actor.claimed_names.occur_in(target) && !names_another {
+            return true;
+        }
+
         let target = without_mail_domains(target);
         let words = Words::of(&target);
         named.is_ok_and(|named| self.are_same_person(&named, actor))
@@ -240,9 +312,22 @@ impl People {
 impl ResolvedActor<'_> {
     fn may_be(&self, other: &Self) -> bool {
         let are_listed = !self.listed.is_empty() && !other.listed.is_empty();
-        self.principal == other.principal
+        self.actor.principal == other.actor.principal
             || self.listed.iter().any(|person| other.listed.contains(person))
-            || !are_listed && !self.names.is_disjoint(&other.names)
+            || !are_listed && self.shares_name_with(other)
+    }
+
+    fn shares_name_with(&self, other: &Self) -> bool {
+        !self.names.is_disjoint(&other.names)
+            || self.actor.claimed_names.match_any(other.complete_names())
+            || other.actor.claimed_names.match_any(self.complete_names())
+    }
+
+    /// All names of the person, including the claimed ones. Addresses keep their domains.
+    fn complete_names(&self) -> impl Iterator<Item = &str> {
+        let own = self.actor.aliases().chain([self.actor.principal.subject()]);
+        let listed = self.related.iter().copied().flat_map(Person::names);
+        own.chain(self.actor.claimed_names.iter()).chain(listed)
     }
 }
 

@@ -30,9 +30,9 @@ pub struct Target {
 
 /// A name or an email address, folded.
 #[derive(Debug, PartialEq, Eq)]
-struct Name {
+pub(super) struct Name {
     /// The name, or the part before the `@`, without a tag.
-    mailbox: String,
+    pub(super) mailbox: String,
     /// The part after the `@`.
     domain: Option<String>,
 }
@@ -96,6 +96,7 @@ impl Target {
             || self.principals.contains(&subject)
             || self.names.iter().any(|name| own.iter().any(|own| own.is_same_as(name)))
             || requester.aliases().any(|alias| self.has(&normalize(alias)))
+            || requester.claimed_names.iter().any(|name| self.has(&normalize(name)))
             || on_behalf_of.is_some_and(|text| self.occurs_in(&normalize(text.as_str())))
     }
 
@@ -158,7 +159,7 @@ pub fn alias_keys(actor: &Actor) -> Vec<String> {
 }
 
 impl Name {
-    fn of(normalized: &str) -> Self {
+    pub(super) fn of(normalized: &str) -> Self {
         let (mailbox, domain) = match normalized.rsplit_once('@') {
             Some((mailbox, domain)) if !mailbox.is_empty() && !normalized.contains(['<', ' ']) => {
                 (mailbox.split('+').next().unwrap_or(mailbox), Some(domain.to_owned()))
@@ -169,7 +170,7 @@ impl Name {
     }
 
     /// Whether two names are the same. One of them may lack its domain.
-    fn is_same_as(&self, other: &Self) -> bool {
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
         let is_missing = self.domain.is_none() || other.domain.is_none();
         !self.mailbox.is_empty()
             && self.mailbox == other.mailbox
@@ -177,7 +178,7 @@ impl Name {
     }
 
     /// Whether it appears in a string as a whole word, with or without its domain.
-    fn occurs_in(&self, text: &str) -> bool {
+    pub(super) fn occurs_in(&self, text: &str) -> bool {
         !self.mailbox.is_empty()
             && text.match_indices(&self.mailbox).any(|(start, found)| {
                 let before = &text[..start];
@@ -217,7 +218,7 @@ fn is_delimiter(c: char) -> bool {
 }
 
 /// Folds a string and collapses white space to single spaces.
-fn normalize(text: &str) -> String {
+pub(super) fn normalize(text: &str) -> String {
     fold(text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -231,7 +232,7 @@ mod tests {
     fn reaches(people: &People, stopped: &str, principal: &str, on_behalf_of: &str) -> bool {
         let (principal, alias) = principal.split_once(' ').unwrap_or((principal, ""));
         let principal = Principal::parse(principal).unwrap();
-        let requester = Actor { principal, alias: Alias::parse(alias).ok() };
+        let requester = Actor::new(principal, Alias::parse(alias).ok());
         let on_behalf_of = OnBehalfOf::parse(on_behalf_of).ok();
         Target::new(&OnBehalfOf::parse(stopped).unwrap(), people)
             .reaches(&requester, on_behalf_of.as_ref())
@@ -389,7 +390,7 @@ mod tests {
             let target = Target::new(&OnBehalfOf::parse(stopped).unwrap(), &People::default());
 
             let principal = Principal::parse("corp:9").unwrap();
-            let actor = Actor { principal, alias: Alias::parse(alias).ok() };
+            let actor = Actor::new(principal, Alias::parse(alias).ok());
             let keys = target.keys();
 
             let is_found = alias_keys(&actor).iter().any(|key| keys.contains(key));

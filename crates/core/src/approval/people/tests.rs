@@ -1,7 +1,7 @@
 use super::*;
 
 fn actor(principal: &str) -> Actor {
-    Actor { principal: Principal::parse(principal).unwrap(), alias: None }
+    Actor::new(Principal::parse(principal).unwrap(), None)
 }
 
 /// Parses a principal, optionally followed by a space and the value of its `alias_claim`.
@@ -181,7 +181,7 @@ fn only_the_policy_distinguishes_people_with_the_same_name() {
         principals: vec![Principal::parse("partner:alice").unwrap()],
         aliases: Vec::new(),
     };
-    let people = People::new([people().listed, vec![alison]].concat(), Vec::new());
+    let people = People::new([people().listed.to_vec(), vec![alison]].concat(), Vec::new());
 
     for (one, other, are_same_person) in [
         ("tokens:asmith", "corp:00u1abcd", true),

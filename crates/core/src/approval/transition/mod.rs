@@ -7,7 +7,7 @@ use super::{
     Approval, ApprovalStatus, CancelCause, Closing, Decision, Event, EventKind, OperationResult,
     PartialApproval, State, Verdict,
     lifted_denials::is_denied_by,
-    people::{Actor, People},
+    people::{Actor, ClaimedNames, People},
     places_by_group, quorum,
 };
 use crate::{error::Error, model::series::Run};
@@ -73,11 +73,12 @@ pub fn apply(
             passkeys,
             signature,
         } => {
-            let Actor { principal, alias } = approver.clone();
+            let Actor { principal, alias, .. } = approver.clone();
             let groups = verdict_groups(approval, &principal, *decision, groups);
             let verdict = Verdict {
                 approver: principal,
                 alias,
+                claimed_names: verdict_names(approval, approver),
                 decision: *decision,
                 allow_retry: *allow_retry && *decision == Decision::Deny,
                 reason: reason.clone(),
@@ -136,6 +137,13 @@ fn verdict_groups(
     required.filter(|group| presented.contains(group)).cloned().collect()
 }
 
+/// A principal's credentials can also claim different names. The verdict keeps those of the verdict
+/// that it replaces.
+fn verdict_names(approval: &Approval, approver: &Actor) -> ClaimedNames {
+    let earlier = approval.status.verdicts.iter().filter(|one| one.approver == approver.principal);
+    earlier.flat_map(|one| one.claimed_names.iter()).chain(approver.claimed_names.iter()).collect()
+}
+
 fn withdraw(
     approval: &Approval,
     requester: &Principal,
@@ -152,7 +160,7 @@ fn withdraw(
     if !approval.state().is_open() {
         return Err(Error::NotPending(approval.state()));
     }
-    let requester = Actor { principal: requester.clone(), alias: None };
+    let requester = Actor::new(requester.clone(), None);
     let closing = closing(Some(&requester), Some(reason), now);
     Ok(Some(close(approval, EventKind::Withdrawn, State::Withdrawn, closing)))
 }

@@ -186,8 +186,7 @@ fn repeated_verdicts<'a>(
         .filter(|verdict| people.are_same_person(&verdict.actor(), &new.actor()))
         // An earlier approval matters only if it still counts.
         .filter(|verdict| {
-            new.decision == Decision::Deny
-                || quorum::may_approve(&approval.request, &verdict.actor(), people).is_ok()
+            new.decision == Decision::Deny || verdict.counts(&approval.request, people)
         })
         .collect();
 

@@ -334,7 +334,7 @@ impl Tree {
 
 impl Change {
     fn cancel_command(&self, cause: CancelCause) -> Command {
-        let actor = Actor { principal: self.actor.clone(), alias: self.actor_alias.clone() };
+        let actor = Actor::new(self.actor.clone(), self.actor_alias.clone());
         Command::Cancel { cause, by: Some(actor) }
     }
 

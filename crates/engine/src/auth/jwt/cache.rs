@@ -35,6 +35,7 @@ impl TokenCache {
         let identity = &verified.identity;
         let names = identity.groups.iter().chain([&identity.principal]).map(|name| name.as_str());
         let names = names.chain(identity.alias.as_ref().map(|alias| alias.as_str()));
+        let names = names.chain(identity.claimed_names.iter());
         let bytes = ENTRY_BYTES + names.map(|name| NAME_BYTES + name.len()).sum::<usize>();
         let mut entries = self.0.lock();
         if entries.bytes + bytes > MAX_CACHE_BYTES {

@@ -1,10 +1,15 @@
 //! The JSON objects in a token.
 
 use approval_api::json;
+use approval_core::approval::people::ClaimedNames;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, error::Category};
 
 use super::TokenError;
+
+/// The claims that usually name a person. The first two are from OpenID Connect Core 1.0, section
+/// 5.1, and Entra ID and AD FS send `upn`.
+const NAME_CLAIMS: [&str; 3] = ["email", "preferred_username", "upn"];
 
 /// The header or the claims of a token, or a userinfo response.
 pub(super) struct JsonObject(Map<String, Value>);
@@ -101,6 +106,11 @@ impl JsonObject {
             "the claim {claim:?} is missing: configure the provider to add it to the token, and \
              request its scope in inbox.scopes"
         )
+    }
+
+    /// A claim of another type is ignored, because a service's token may use it for something else.
+    pub(super) fn claimed_names(&self) -> ClaimedNames {
+        NAME_CLAIMS.into_iter().filter_map(|claim| self.texts(claim).ok()?).flatten().collect()
     }
 
     /// When the person logged in, if the token says so. Some issuers write the number as a string.

@@ -166,6 +166,7 @@ impl Issuer {
             groups,
             expires,
             alias,
+            claimed_names: claims.claimed_names(),
             may_approve,
             login_time,
             missing_groups_reason,
@@ -222,6 +223,9 @@ impl Issuer {
         }
         if !identity.may_approve {
             (identity.alias, identity.may_approve) = self.alias(userinfo);
+        }
+        if identity.claimed_names.is_empty() {
+            identity.claimed_names = userinfo.claimed_names();
         }
         Ok(())
     }
@@ -345,7 +349,11 @@ impl Issuers {
 
     /// Whether an issuer has this name.
     pub fn has(&self, name: &str) -> bool {
-        self.by_issuer.values().any(|issuer| issuer.name == name)
+        self.names().any(|known| known == name)
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.by_issuer.values().map(|issuer| issuer.name.as_str())
     }
 
     /// Verifies the ID token of a login (OpenID Connect Core 1.0, section 3.1.3.7), in addition to
@@ -377,7 +385,7 @@ impl Issuers {
         claims.into_iter().flatten().flatten().collect()
     }
 
-    /// Adds the groups and the name from an issuer's userinfo, where the ID token lacks them.
+    /// Adds the groups and the names from an issuer's userinfo, where the ID token lacks them.
     pub fn complete(&self, identity: &mut Identity, issuer: &str, userinfo: &[u8]) {
         let Some(known) = self.by_issuer.get(issuer) else { return };
         let userinfo = JsonObject::parse(userinfo).map_err(TokenError::Malformed);

@@ -30,7 +30,7 @@ enum Kind {
 type Arrival = (Kind, u128);
 
 fn command(kind: Kind) -> Command {
-    let approver = Actor { principal: Principal::parse("tokens:alice").unwrap(), alias: None };
+    let approver = Actor::new(Principal::parse("tokens:alice").unwrap(), None);
     let decision = match kind {
         Approve => Decision::Approve,
         Deny => Decision::Deny,

@@ -55,11 +55,10 @@ impl Card {
         buttons: Buttons,
         reader: &Reader<'_>,
     ) -> Self {
-        let policy = reader.caller().policy();
         let now = reader.now();
         let is_pending = summary.state() == ApprovalState::Pending;
         let is_unusable = summary.state() == ApprovalState::Approved
-            && (is_outdated(&summary) || approval.missing(policy.people()).people > 0);
+            && (is_outdated(&summary) || approval.missing(&reader.people_for(approval)).people > 0);
 
         let time_left = approval.status.expire_time.duration_since(now);
         let expiry_warning = if is_pending && time_left < EXPIRY_WARNING_THRESHOLD {

@@ -19,7 +19,7 @@ pub(crate) fn other_approvers(
     let policy = reader.caller().policy();
     let own_principal = reader.caller().principal();
     let path = reader.path(approval);
-    let missing = approval.missing(policy.people());
+    let missing = approval.missing(&reader.people_for(approval));
     if missing.people == missing.of_groups {
         return Vec::new();
     }

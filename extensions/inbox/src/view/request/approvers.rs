@@ -72,7 +72,7 @@ fn verdict_rows(
     summary: &proto::Approval,
     reader: &Reader<'_>,
 ) -> Vec<VerdictRow> {
-    let counted = approval.counted_approvers(reader.caller().policy().people());
+    let counted = approval.counted_approvers(&reader.people_for(approval));
     let counted: Vec<String> = counted.iter().map(ToString::to_string).collect();
     let approving = summary.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
 
@@ -156,7 +156,7 @@ fn in_parentheses(text: &str) -> String {
 fn unbound_groups_note(approval: &Approval, reader: &Reader<'_>) -> Option<String> {
     let policy = reader.caller().policy();
     let (_, bound) = policy.remaining_approvers(approval, reader.path(approval));
-    let mut unbound = approval.missing(policy.people()).groups;
+    let mut unbound = approval.missing(&reader.people_for(approval)).groups;
     unbound.retain(|group| !bound.contains(group));
     unbound.dedup();
     if unbound.is_empty() {

@@ -24,6 +24,7 @@ use crate::{
     server::{Process, ServerBuilder, TestServer, policy_text},
 };
 
+mod claimed_names;
 mod forged_tokens;
 
 /// Two issuers each have a requester named Alice. A group of the first issuer decides.

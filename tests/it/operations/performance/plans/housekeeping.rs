@@ -31,6 +31,7 @@ pub const LABELS: &[&str] = &[
     "use_session",
     "end_session",
     "register_passkey",
+    "review_passkeys",
     "use_challenge",
     "use_passkey",
     "delete_old_challenges",
@@ -62,6 +63,7 @@ async fn use_session(database: &Database, store: &Store) {
         principal: principal("alice"),
         groups: Vec::new(),
         alias: None,
+        claimed_names: Default::default(),
         may_approve: true,
         login_time: None,
         login_for: None,
@@ -91,4 +93,5 @@ async fn use_passkey(database: &Database, store: &Store, name: &str) {
         challenge_expire_time: Timestamp::now() + Duration::from_mins(5),
     };
     assert_eq!(logins.use_passkey(&used).await.unwrap(), UseOutcome::Accepted);
+    store.review_passkeys(&[&person], true).await.unwrap();
 }

@@ -108,7 +108,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
 
     stop_and_resume(database, &alice, &backend).await;
     let alice = [crate::service::principal("alice")];
-    database.store().approved_by(&alice).await.unwrap();
+    database.store().approved_by(|approver| alice.contains(approver)).await.unwrap();
 
     notifications(&database.store()).await;
     proofs(&database.store(), held.parse().unwrap()).await;
@@ -135,10 +135,8 @@ async fn request_groups(store: &Store) {
 
 /// The stop matches nobody, so later calls still succeed.
 async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) {
-    let vouched = Actor {
-        principal: Principal::parse("corp:7").unwrap(),
-        alias: Alias::parse("sam@corp.example").ok(),
-    };
+    let vouched =
+        Actor::new(Principal::parse("corp:7").unwrap(), Alias::parse("sam@corp.example").ok());
     database.store().use_aliases(&vouched).unwrap().await.unwrap();
     let stop = StopRequest {
         workspace_id: "w3".to_owned(),
@@ -204,6 +202,7 @@ async fn sessions(database: &Database) {
         principal: crate::service::principal("alice"),
         groups: Vec::new(),
         alias: None,
+        claimed_names: Default::default(),
         may_approve: true,
         login_time: None,
         login_for: None,

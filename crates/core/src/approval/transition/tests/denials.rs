@@ -135,7 +135,7 @@ fn denial_is_repeated_only_with_the_same_cooldown() {
 
 #[test]
 fn own_denial_can_be_lifted_unless_the_denier_is_the_requester_or_distrusted() {
-    let namesake = Actor { principal: Principal::parse("corp:carol").unwrap(), alias: None };
+    let namesake = Actor::new(Principal::parse("corp:carol").unwrap(), None);
 
     for (denier, lifter, distrusted, expected) in [
         ("carol", Actor::example("carol"), vec![], None),

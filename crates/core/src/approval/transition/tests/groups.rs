@@ -7,7 +7,7 @@ use crate::approval::quorum::Missing;
 fn approve_in(login: &str, groups: &[&str]) -> Command {
     let principal = |name: &str| Principal::parse(name).unwrap();
     Command::Decide {
-        approver: Actor { principal: principal(login), alias: None },
+        approver: Actor::new(principal(login), None),
         decision: Decision::Approve,
         reason: Text::empty(),
         request_hash: None,

@@ -235,7 +235,7 @@ fn a_person_with_two_principals_is_one_person() {
 #[test]
 fn nobody_approves_with_two_logins() {
     let login = |principal, decision| Command::Decide {
-        approver: Actor { principal: Principal::parse(principal).unwrap(), alias: None },
+        approver: Actor::new(Principal::parse(principal).unwrap(), None),
         decision,
         reason: text("Looks right"),
         request_hash: None,

@@ -1,0 +1,230 @@
+//! The names that a token claims for its holder, such as an email address.
+//!
+//! Users may be able to edit these claims at their identity provider. So a match only ever refuses
+//! something: a self-approval, a second verdict, the lifting of a denial or an escape from a stop.
+//! It never grants anything, and the names are never displayed.
+//!
+//! Two addresses match only if they are equal, because a platform cannot list all its users who
+//! share a mailbox name. A bare name, such as `sam`, matches `sam@` at any domain.
+
+use std::fmt;
+
+use approval_api::names::Alias;
+use serde::{Deserialize, Serialize};
+
+use super::target::{Name, normalize};
+
+/// Further names are ignored. Each verdict stores its approver's names.
+const MAX_NAMES: usize = 6;
+
+/// The names in a token's `email`, `preferred_username` and `upn` claims.
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ClaimedNames(Box<[Alias]>);
+
+/// Skips duplicates, and values that are not valid names.
+impl<'a> FromIterator<&'a str> for ClaimedNames {
+    fn from_iter<I: IntoIterator<Item = &'a str>>(values: I) -> Self {
+        let mut names = Vec::new();
+        for name in values.into_iter().filter_map(|value| Alias::parse(value).ok()) {
+            if names.len() < MAX_NAMES && !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        Self(names.into())
+    }
+}
+
+impl ClaimedNames {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(Alias::as_str)
+    }
+
+    /// Whether any of them matches any of `others`.
+    pub(super) fn match_any<'a>(&self, mut others: impl Iterator<Item = &'a str>) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let own: Vec<Name> = self.iter().map(parse).collect();
+        others.any(|other| {
+            let other = parse(other);
+            own.iter().any(|name| name.is_same_as(&other))
+        })
+    }
+
+    /// Whether any of them appears in a string as a whole word.
+    pub(super) fn occur_in(&self, text: &str) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let text = comparable(text);
+        // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
+        let address = text.split_once('<').and_then(|(_, rest)| rest.strip_suffix('>'));
+        let address = address.filter(|address| address.contains('@'));
+
+        self.iter().any(|name| match address {
+            Some(address) if name.contains('@') => parse(name).occurs_in(address),
+            Some(_) | None => parse(name).occurs_in(&text),
+        })
+    }
+}
+
+/// A key that two names share if they match.
+pub(super) fn lookup_key(name: &str) -> String {
+    parse(name).mailbox
+}
+
+fn parse(name: &str) -> Name {
+    Name::of(&comparable(name))
+}
+
+/// [`Name`] ignores the tag in `sam+ci@example.com`. With another joiner in place of the `+`, the
+/// tag stays part of the mailbox.
+fn comparable(text: &str) -> String {
+    normalize(text).replace('+', "_")
+}
+
+/// Leaves out the names, so that they cannot reach a log.
+impl fmt::Debug for ClaimedNames {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ClaimedNames({})", self.0.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::{OnBehalfOf, Principal};
+
+    use super::*;
+    use crate::approval::people::{Actor, People, Person, target::Target};
+
+    /// Parses a principal, followed by the names that its token claims.
+    fn login(text: &str) -> Actor {
+        let mut words = text.split(' ');
+        let principal = Principal::parse(words.next().unwrap()).unwrap();
+        Actor { claimed_names: words.collect(), ..Actor::without_alias(&principal) }
+    }
+
+    fn person(name: &str, principal: &str) -> Person {
+        Person {
+            name: Alias::parse(name).unwrap(),
+            principals: vec![Principal::parse(principal).unwrap()],
+            aliases: Vec::new(),
+        }
+    }
+
+    fn text(text: &str) -> OnBehalfOf {
+        OnBehalfOf::parse(text).unwrap()
+    }
+
+    #[test]
+    fn addresses_must_be_equal_but_a_bare_name_matches_any_domain() {
+        let sam = login("corp:00u1 sam@example.com");
+
+        for (other, is_sam) in [
+            ("corp:7 SAM@example.com", true),
+            ("corp:sam@example.com", true),
+            ("tokens:sam", true),
+            ("corp:7 sam", true),
+            ("corp:7 kim@example.com sam@example.com", true),
+            ("corp:7 sam@other.example", false),
+            ("corp:sam@other.example", false),
+            ("corp:7 sam+test@example.com", false),
+            ("corp:7 sam.jones@example.com", false),
+            ("corp:7", false),
+        ] {
+            let other = login(other);
+            let people = People::default();
+
+            assert_eq!(people.are_same_person(&sam, &other), is_sam, "{other:?}");
+            assert_eq!(people.are_same_person(&other, &sam), is_sam, "{other:?}");
+            assert_eq!(people.count([&other, &sam]) == 1, is_sam, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn claimed_name_is_found_in_on_behalf_of() {
+        for (claimed, on_behalf_of, expected) in [
+            ("sam@example.com", "Sam@Example.com", true),
+            ("sam@example.com", "sam", true),
+            ("sam@example.com", "S. Jones <sam@example.com>", true),
+            ("sam@example.com", "agent 7 of sam@example.com (via chat)", true),
+            ("sam@example.com", "user:sam@example.com", true),
+            ("sam@example.com", "Sam <U024BE7LH>", true),
+            ("sam+ci@example.com", "sam+ci@example.com", true),
+            ("sam", "sam@other.example", true),
+            ("sam", "uid=sam,ou=people", true),
+            ("sam@example.com", "sam@other.example", false),
+            ("sam@example.com", "Sam <sam@other.example>", false),
+            ("sam@example.com", "sam+test@example.com", false),
+            ("sam@example.com", "kim@example.com", false),
+            ("example", "kim@example.com", false),
+        ] {
+            let approver = login(&format!("corp:00u1 {claimed}"));
+            let is_mentioned = People::default().mentions(&text(on_behalf_of), &approver);
+            assert_eq!(is_mentioned, expected, "{claimed}: {on_behalf_of}");
+        }
+    }
+
+    #[test]
+    fn policy_separates_people_who_claim_the_same_name() {
+        let listed = vec![person("sam", "tokens:sam"), person("samira", "corp:00u2")];
+        let people = People::new(listed, Vec::new());
+        let samira = login("corp:00u2 sam@example.com");
+
+        assert!(!people.are_same_person(&samira, &login("tokens:sam")));
+        assert!(!people.mentions(&text("sam"), &samira));
+        assert!(!people.is_contradictory(&samira));
+    }
+
+    #[test]
+    fn claimed_name_leads_to_the_other_names_of_a_listed_person() {
+        let people = People::new(vec![person("sam@example.com", "tokens:sjones")], Vec::new());
+        let sam = login("corp:00u1 sam@example.com");
+
+        assert!(people.are_same_person(&sam, &login("tokens:sjones")));
+        assert!(people.mentions(&text("sjones"), &sam));
+        assert!(!people.mentions(&text("sjones"), &login("corp:7 sam@other.example")));
+    }
+
+    #[test]
+    fn claiming_a_listed_persons_name_grants_nothing() {
+        let listed = vec![person("sam", "tokens:sam"), person("kim", "tokens:kim")];
+        let people = People::new(listed, Vec::new());
+        let sam_as_kim = login("corp:sam kim");
+
+        // If the claim made him the listed Kim, the policy would separate him from Sam.
+        assert!(people.are_same_person(&sam_as_kim, &login("tokens:sam")));
+        assert!(people.mentions(&text("sam"), &sam_as_kim));
+        assert!(!people.is_name_of(&text("kim"), &sam_as_kim));
+        assert!(!People::default().is_name_of(&text("kim"), &sam_as_kim));
+    }
+
+    #[test]
+    fn stop_reaches_a_claimed_name() {
+        let people = People::default();
+        let sam = login("corp:00u1 sam@example.com");
+
+        for (stopped, expected) in
+            [("sam@example.com", true), ("sam", true), ("sam@other.example", false)]
+        {
+            let target = Target::new(&text(stopped), &people);
+            assert_eq!(target.reaches(&sam, None), expected, "{stopped}");
+            assert_eq!(people.may_mean(stopped, &sam), expected, "{stopped}");
+        }
+        assert!(people.may_mean("agent 7 of sam", &sam));
+    }
+
+    #[test]
+    fn invalid_repeated_and_surplus_values_are_skipped() {
+        let values = ["a", "", "two\nlines", "a", "b", "c", "d", "e", "f", "g"];
+        let names: ClaimedNames = values.into_iter().collect();
+
+        assert_eq!(names.iter().collect::<String>(), "abcdef");
+        assert_eq!(format!("{names:?}"), "ClaimedNames(6)");
+    }
+}
