@@ -44,7 +44,7 @@ generate: binary ## regenerate the reference pages and the Go code after a chang
 pictures: binary ## regenerate the screenshots in docs/images; downloads Claude Code
 	FONTCONFIG_FILE=$$(scripts/tool fonts) && python=$$(scripts/tool python-pillow) && \
 	export FONTCONFIG_FILE PICTURES=$(abspath $(debug)/../pictures) && mkdir -p "$$PICTURES" && \
-	scripts/test all odd_name_among_200_requests heading_with_a_uuid lead_sees_who_has_approved first_screen_of_a_group && scripts/test all tenant_signs_up_grows && \
+	scripts/test all odd_name_among_200_requests heading_with_a_uuid lead_sees_who_has_approved first_screen_of_a_group page_shows_the_question && scripts/test all tenant_signs_up_grows && \
 	"$$python" scripts/pictures $(debug) "$$PICTURES"
 
 update-api-image: ## record the proto files in the image that check-api compares them with

@@ -12,10 +12,12 @@ on:
       - docs/guides/pipelines.md
       - examples/**
       - extensions/ext-authz/**
+      - extensions/inbox/templates/**
       - extensions/notify/**
       - src/transport/**
       - tests/it/api/platform/**
       - tests/it/clients/**
+      - tests/it/inbox/forms/**
       - tests/it/operations/**
       - tests/it/proxy/**
       - tests/it/support/**

@@ -44,7 +44,7 @@ pub fn approval(
     with_context(described(approval, annotations, policy, &description), approval)
 }
 
-pub(crate) fn with_context(
+pub fn with_context(
     summary: proto::Approval,
     approval: &Approval,
 ) -> Result<proto::Approval, Error> {

@@ -214,7 +214,7 @@ impl Verdict {
         let rule = self.authority.rule_of(&approval.action).await?;
         let earlier = self.authority.to_compare_with(approval).await;
         let comparison = describe::compare(approval, earlier.as_ref(), &rule)?;
-        let rejected = rejected::read_titles(&self.authority, approval, &rule).await;
+        let rejected = rejected::read(&self.authority, approval, &rule).await;
         describe::full(approval, &rule, &rejected, comparison.as_ref(), ComparisonDetail::Folded)?
             .print(io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;

@@ -40,7 +40,7 @@ impl Show {
             Output::Text => {
                 let rule = authority.rule_of(&approval.action).await?;
                 let earlier = authority.to_compare_with(&approval).await;
-                let rejected = rejected::read_titles(&authority, &approval, &rule).await;
+                let rejected = rejected::read(&authority, &approval, &rule).await;
                 let detail =
                     if self.full { ComparisonDetail::Full } else { ComparisonDetail::Folded };
                 let comparison = describe::compare(&approval, earlier.as_ref(), &rule)?;

@@ -563,6 +563,8 @@ const (
 	// An approver denied this operation, but the denial was lifted.
 	NoticeKind_NOTICE_KIND_DENIAL_LIFTED NoticeKind = 20
 	// An approver asked for a change to the same action in this workspace.
+	// With NOTICE_SCOPE_REQUEST, it is the last such request with this principal and
+	// on_behalf_of, and none of theirs was approved since: show what differs from it.
 	NoticeKind_NOTICE_KIND_ACTION_CHANGE_REQUESTED NoticeKind = 21
 	// A run of the action in this workspace was reported as failed or unknown, and no
 	// run was approved after that report.

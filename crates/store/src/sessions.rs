@@ -60,6 +60,9 @@ WHERE s.use_time > c.now - $2 * interval '1 millisecond'
             AND p.remove_time IS NULL
     ))";
 
+const KEYS: &str = "\
+SELECT /* session_keys() */ s.key_hash FROM approval_authority.sessions AS s";
+
 const USE: &str = "\
 UPDATE /* use_session() */ approval_authority.sessions SET use_time = approval_authority.clock()
 WHERE key_hash = $1";
@@ -114,6 +117,18 @@ impl Logins {
             tx.commit().await?;
         }
         Ok(Some((session, now)))
+    }
+
+    /// The keys of all sessions, including those that have expired since the last login.
+    pub async fn session_keys(&self) -> Result<Vec<KeyHash>, StoreError> {
+        let rows = self.store.reading_connection().await?.rows(KEYS, &[]).await?;
+        let mut keys = Vec::new();
+        for row in &rows {
+            let key: Vec<u8> = Columns::of(row).get("key_hash")?;
+            // The schema checks the length.
+            keys.extend(KeyHash::try_from(key).ok());
+        }
+        Ok(keys)
     }
 
     /// Creates a session, and deletes those that have expired.

@@ -34,10 +34,10 @@ use crate::{
     Inbox,
     auth::{
         current_user::AdmittedUser,
-        problems::{database_response, sign_in_first},
-        request_checks::is_navigation,
+        problems::{check_shown_name, database_response, is_navigation, sign_in_first},
         session::identity,
     },
+    form::RawFields,
     view::layout::{Problem, redirect},
 };
 
@@ -192,6 +192,10 @@ pub(crate) async fn admit(
         inbox.logins.end_session(&key).await.map_err(database_response)?;
         return Err(sign_in_first(&parts));
     };
+    if let Some(form) = parts.extensions.get::<RawFields>() {
+        check_shown_name(form, &caller).map_err(IntoResponse::into_response)?;
+    }
+
     let call = caller.call().clone();
     call.set_database_time(now);
     if let Some(turn) = turn {

@@ -47,6 +47,7 @@ static ASSETS: &[Asset] = &[
     Asset { name: "inbox.css", content_type: "text/css", content: STYLESHEET.as_bytes() },
     asset!("parameters.css", "text/css"),
     asset!("insights.css", "text/css"),
+    asset!("forms.js", "text/javascript"),
     asset!("inbox.js", "text/javascript"),
     asset!("passkeys.js", "text/javascript"),
     asset!("manifest.webmanifest", "application/manifest+json"),

@@ -25,6 +25,9 @@ const MAX_FORM_BYTES: usize = 80 * 1024;
 /// The maximum number of a form's fields: about twice as many as a group's page sends.
 const MAX_FORM_FIELDS: usize = 1_000;
 
+/// The field with the principal for whom a form's page was built: see `signed_in_field.html`.
+pub(crate) const SIGNED_IN_FIELD: &str = "signed_in_as";
+
 /// A field's value without surrounding white space.
 #[derive(Default, Deserialize)]
 #[serde(from = "String")]

@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 pub use self::{admission::MAX_CONNECTIONS, handler_pool::HandlerPool, routes::signed_in_paths};
 use self::{
     admission::{Admission, HTTP_LIMITS},
-    auth::{login::LoginMethod, passkeys::Passkeys},
+    auth::{login::LoginMethod, one_time_link::OneTimeLink, passkeys::Passkeys},
 };
 
 mod active_stops;
@@ -80,6 +80,13 @@ impl Inbox {
             LoginMethod::OidcProvider(_) | LoginMethod::OneTimeLink(_) => None,
         }
     }
+
+    fn one_time_link(&self) -> Option<&OneTimeLink> {
+        match &self.login {
+            LoginMethod::OneTimeLink(link) => Some(link),
+            LoginMethod::OidcProvider(_) | LoginMethod::Passkeys(_) => None,
+        }
+    }
 }
 
 /// Serves the inbox until it is dropped.
@@ -96,6 +103,7 @@ pub async fn serve(
     let app = routes::router(inbox.clone(), handler_pool);
     tokio::join!(
         http_server::serve(listener, app, HTTP_LIMITS),
-        inbox.admission.slots.close_overdue()
+        inbox.admission.slots.close_overdue(),
+        inbox.end_sessions_on_reloads(),
     );
 }

@@ -15,7 +15,7 @@ use crate::{
         admit, count_response,
     },
     assets,
-    auth::{login, one_time_link, request_checks, terminal},
+    auth::{callback, login, one_time_link, request_checks, terminal},
     handler_pool::{HandlerPool, run_in_pool},
     pages::{self, passkeys, stop},
 };
@@ -50,7 +50,7 @@ fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)>
 fn anonymous_routes() -> Router<Arc<Inbox>> {
     Router::new()
         .route("/login", get(login::start_login).post(passkeys::sign_in))
-        .route("/callback", get(login::callback))
+        .route("/callback", get(callback::finish_login))
         .route("/open", get(one_time_link::open))
         .route("/terminal", get(terminal::start_login))
         .route("/token", post(terminal::issue_token))

@@ -14,6 +14,7 @@ use approval_display::{
 use approval_policy::{Policy, title::Style};
 use approval_routes::without_hidden_values;
 use approval_service::{extension::Page, proto::policy::presentation, rpc::read::ApprovalQuery};
+use unicode_normalization::UnicodeNormalization;
 use uuid::Uuid;
 
 use super::{Inbox, auth::current_user::CurrentUser};
@@ -23,6 +24,9 @@ const BATCH_SIZE: usize = 500;
 
 /// After this time, a search reads no further batch, and shows its results so far.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Phones replace the plain quotation marks as people type.
+const QUOTATION_MARKS: [char; 10] = ['"', '\'', '`', '“', '”', '„', '‘', '’', '«', '»'];
 
 impl Inbox {
     /// Searches the history below `before` until it has at least `wanted` rows, or
@@ -65,9 +69,10 @@ impl Inbox {
         Ok(batch)
     }
 
-    /// Keeps the approvals in which each word occurs, ignoring case: in the title, the workspace's
-    /// id or name, the requester, the reasons or the parameters. Hidden values never match. A word
-    /// also matches if it is the approval's id or short id, or "failed" if its operation failed.
+    /// Keeps the approvals in which each word occurs, ignoring case, accents and quotation marks
+    /// around it: in the title, the action, the workspace's id or name, the requester, the reasons
+    /// or the parameters. Hidden values never match. A word also matches if it is the approval's id
+    /// or short id, or "failed" if its operation failed.
     pub(super) async fn retain_matching(
         &self,
         user: &CurrentUser,
@@ -130,6 +135,7 @@ fn operation_matches<'a>(
 
     let mut texts = vec![
         title,
+        operation.action.to_string(),
         operation.workspace_id.to_string(),
         workspace_name.to_owned(),
         operation.requested_by.to_string(),
@@ -137,15 +143,30 @@ fn operation_matches<'a>(
     texts.extend(operation.on_behalf_of.iter().map(ToString::to_string));
     texts.extend(reasons.map(ToString::to_string));
     let text = normalise(&texts.join(" ")) + &searchable_text(&operation.context, &rule);
-    let text = without_hidden_values(&text);
+    let text = without_accents(&without_hidden_values(&text));
 
     // Parts of an id do not match, or a search for "42" would find random requests.
     let id = id.to_string();
     let has_failed = result == Some(OperationResult::Failed);
-    normalise(words).split_whitespace().all(|word| {
+    without_accents(&normalise(words)).split_whitespace().map(unquoted).all(|word| {
         word == id
             || word == short_id(&id)
             || (has_failed && word == "failed")
             || text.contains(word)
     })
+}
+
+/// Drops the Combining Diacritical Marks. The marks of other blocks are often whole vowels.
+fn without_accents(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_owned();
+    }
+    text.nfd().filter(|c| !('\u{300}'..='\u{36f}').contains(c)).collect()
+}
+
+fn unquoted(word: &str) -> &str {
+    match word.trim_matches(QUOTATION_MARKS) {
+        "" => word,
+        inner => inner,
+    }
 }

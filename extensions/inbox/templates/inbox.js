@@ -1,6 +1,5 @@
 // Keeps a page up to date. Everything works without it, too.
-// biome-ignore lint/suspicious/noRedundantUseStrict: The page loads this as a classic script, not as a module.
-"use strict";
+import { notice, readChoices, rememberChoices, restoreChoices } from "./forms.js";
 
 const day = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
 const hour = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
@@ -33,65 +32,14 @@ function regroup(table) {
   for (const old of days) old.remove();
 }
 
-// Revoking, lifting and reporting share a field, so the form's button tells them apart.
-function purposeOf(area) {
-  return area.dataset.purpose ?? area.form.querySelector("[name=change]")?.value ?? area.id;
-}
+const FOCUSABLE = "a, button, input, summary";
+const focusKey = (one) => `${one.tagName} ${one.id || one.value || one.getAttribute("href") || one.textContent}`;
 
-// Keeps a text whose form is gone, so that it can be copied, and further keys don't act as shortcuts.
-function addUnsentField(main, purpose) {
-  const area = document.createElement("textarea");
-  area.dataset.purpose = purpose;
-  const label = Object.assign(document.createElement("label"), { className: "card decide" });
-  label.append("The page has changed, and the form is gone. Your text:", area);
-  (main.querySelector(".operation") ?? main.lastElementChild).after(label);
-  return area;
-}
-
-// An objection that a colleague's approval has overtaken becomes the reason for revoking that approval.
-function findField(main, purpose) {
-  const areas = [...main.querySelectorAll("textarea")];
-  const same = areas.find((area) => purposeOf(area) === purpose);
-  if (same || !["reason", "question"].includes(purpose)) return same;
-  return areas.find((area) => purposeOf(area) === "revoke");
-}
-
-// Saves texts and the caret. Their forms are still replaced, because a form repeats the warnings, and its buttons
-// may no longer apply.
-function keepDrafts(main) {
-  const focused = document.activeElement;
-  const drafts = [...main.querySelectorAll("textarea")].filter((area) => area.value || area === focused);
-  // If two texts compete for a field, the one that is being typed gets it.
-  drafts.sort((a, b) => (b === focused) - (a === focused));
-
-  return (next) => {
-    const filled = new Set();
-    for (const draft of drafts) {
-      const purpose = purposeOf(draft);
-      let area = findField(next, purpose);
-      if (!area || filled.has(area)) area = addUnsentField(next, purpose);
-      filled.add(area);
-      area.value = draft.value;
-
-      const hasMoved = area.id !== draft.id;
-      if (hasMoved || draft === focused) area.closest("details")?.setAttribute("open", "");
-      if (draft !== focused) continue;
-      area.focus({ preventScroll: !hasMoved });
-      area.setSelectionRange(draft.selectionStart, draft.selectionEnd, draft.selectionDirection);
-    }
-  };
-}
-
-// Saves what the user has selected and typed, so that it survives a refresh.
+// Saves what the user has selected and typed, so that it survives a refresh. The forms are still replaced, because
+// a form repeats the warnings, and its buttons may no longer apply.
 function keep(main) {
-  const checked = new Set([...main.querySelectorAll("input:checked")].map((input) => input.value));
-  const restoreDrafts = keepDrafts(main);
-  // By label, because a new verdict's note would shift the positions, and could swap Deny for Approve.
-  const open = new Set([...main.querySelectorAll("[open] > summary")].map((summary) => summary.textContent));
-
+  const choices = readChoices(main);
   const focused = main.contains(document.activeElement) ? document.activeElement : null;
-  const place = focused && [...main.querySelectorAll("a, button, input, textarea, summary")].indexOf(focused);
-  const key = focused && (focused.id || focused.value || focused.getAttribute("href"));
 
   // A decision names the last run that the reader saw. They may not notice a newer one, so the server must tell them.
   const decided = "input[type=hidden][name=approval]";
@@ -100,42 +48,89 @@ function keep(main) {
 
   return (next) => {
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
-    for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
-    for (const summary of next.querySelectorAll("summary")) summary.parentNode.open = open.has(summary.textContent);
-    restoreDrafts(next);
+    next.prepend(...main.querySelectorAll("[data-kept]"));
+    restoreChoices(next, choices);
 
-    if (!focused || focused.matches("textarea")) return;
-    const all = [...next.querySelectorAll("a, button, input, textarea, summary")];
-    const same = all.find((one) => (one.id || one.value || one.getAttribute("href")) === key);
-    (same ?? all[place] ?? all[0])?.focus({ preventScroll: true });
+    if (!focused?.matches(FOCUSABLE)) return;
+    // Never by position, where a key could then select another request, or press another button.
+    const same = [...next.querySelectorAll(FOCUSABLE)].find((one) => focusKey(one) === focusKey(focused));
+    (same ?? next.querySelector("a"))?.focus({ preventScroll: true });
   };
 }
 
-let shown = document.querySelector("main").outerHTML;
+// The content without the notices that only the first response has.
+function contentOf(main) {
+  const copy = main.cloneNode(true);
+  for (const kept of copy.querySelectorAll("[data-kept]")) kept.remove();
+  return copy.outerHTML.replace(/>\s+/, ">");
+}
+
+const { principal } = document.body.dataset;
+let shown = contentOf(document.querySelector("main"));
+let saveChoices;
+
+// Why the page must stay as it is, if it must. The server refuses its form, and then offers it again.
+function reasonToStay(main, response, page) {
+  const current = page.body.dataset.principal;
+  if (current && current !== principal)
+    return "Somebody else has signed in with this browser. Reload this page to continue under their name.";
+
+  const { checked, drafts } = readChoices(main);
+  const needsLogin = response.status === 401 || page.querySelector("[data-needs-login]");
+  if (needsLogin && main.querySelector("form") && checked.length + drafts.length > 0)
+    return "Your sign-in has expired. When you send this form, you can sign in again without losing it.";
+}
 
 // Fetches the page again, and replaces its content if that has changed.
-async function refresh() {
-  const response = await fetch(location.href).catch(() => null);
+async function update() {
+  const response = await fetch(document.querySelector("main").dataset.url ?? url ?? location.href).catch(() => null);
   // Without a session or a role, the answer is a page that says so.
   if (!response || !(response.ok || [401, 403].includes(response.status))) return;
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   const next = page.querySelector("main");
+  if (!next) return;
   const stops = page.querySelector("#stops");
   localise(stops);
   document.querySelector("#stops").replaceWith(stops);
+
   // The stop's first page keeps its choices in place while somebody picks one.
-  if (!next || next.outerHTML === shown || next.dataset.refreshes === "banner") return;
-  shown = next.outerHTML;
+  if (next?.dataset.refreshes === "banner") return;
+
   const main = document.querySelector("main");
+  main.querySelector(".stays")?.remove();
+  const reason = reasonToStay(main, response, page);
+  if (reason) {
+    // Below the form, so that no button moves.
+    const form = main.querySelector("form[method=post], form.selection") ?? main.lastElementChild;
+    form.after(Object.assign(notice(reason), { className: "notice stays" }));
+    return;
+  }
+
+  if (contentOf(next) === shown) return;
+  shown = contentOf(next);
+  for (const kept of next.querySelectorAll("[data-kept]")) kept.remove();
   const restore = keep(main);
   localise(next);
   main.replaceWith(next);
   document.title = page.title;
   restore(next);
   enhance();
+  saveChoices();
 }
 
-const { changes, waits } = document.querySelector("main").dataset;
+// Updates run one after the other, so that an older response cannot replace a newer one. At most one waits.
+let running = Promise.resolve();
+let waiting;
+function refresh() {
+  waiting ??= running.then(() => {
+    waiting = undefined;
+    running = update().catch(reportError);
+    return running;
+  });
+  return waiting;
+}
+
+const { changes, waits, url } = document.querySelector("main").dataset;
 // The list changes only when the user asks, because a row that moves just before a tap could cause
 // the wrong decision.
 const isList = waits !== undefined;
@@ -202,7 +197,7 @@ addEventListener(
     const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
     if (isHasty && event.target.closest(".buttons")) event.preventDefault();
     // Opening the note or the reasons, or choosing one, loads no other page.
-    if (!event.target.closest(".common-reasons, .deny:not([open]) > summary, .approval-note summary"))
+    if (!event.target.closest(".common-reasons, .choice > :not([open]) > summary, .approval-note summary"))
       last = event.timeStamp;
   },
   true,
@@ -213,28 +208,28 @@ addEventListener("click", ({ target }) => {
   if (target.matches(".common-reasons button")) target.form.elements.reason.value = target.textContent;
 });
 
-// "Select all" and "Select anyway" are links, so that they work without this script. Both skip the flagged requests.
-const SELECT_LINKS = ".select-all, .select-anyway";
+// "Select all" and "Select anyway" skip the flagged requests. They need this script: as links, they would make the
+// Back button select all again, including new requests.
+const SELECT_BUTTONS = ".select-all, .select-anyway";
 
-function checkboxesOf(link) {
-  const rows = link.matches(".select-anyway") ? "li:not(.is-flagged)" : "li.is-routine";
+function checkboxesOf(button) {
+  const rows = button.matches(".select-anyway") ? "li:not(.is-flagged)" : "li.is-routine";
   return [...document.querySelectorAll(`.compact > ${rows} input[type=checkbox]`)];
 }
 
 function enhance() {
   for (const hint of document.querySelectorAll(".keys")) hint.hidden = false;
-  for (const link of document.querySelectorAll(SELECT_LINKS))
-    link.textContent = checkboxesOf(link).every((box) => box.checked) ? "Clear selection" : link.dataset.label;
+  for (const button of document.querySelectorAll(SELECT_BUTTONS))
+    button.textContent = checkboxesOf(button).every((box) => box.checked) ? "Clear selection" : button.dataset.label;
 }
 
 addEventListener("change", enhance);
 addEventListener("click", (event) => {
   const account = document.querySelector(".account");
   if (account && !account.contains(event.target)) account.open = false;
-  const link = event.target.closest(SELECT_LINKS);
-  if (!link) return;
-  event.preventDefault();
-  const boxes = checkboxesOf(link);
+  const button = event.target.closest(SELECT_BUTTONS);
+  if (!button) return;
+  const boxes = checkboxesOf(button);
   const selects = !boxes.every((box) => box.checked);
   for (const box of selects ? boxes : document.querySelectorAll(".compact input:checked")) box.checked = selects;
   enhance();
@@ -275,11 +270,12 @@ if (currentRow)
   queue.scrollTop =
     currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
 
+// The response to a form has the form's URL, which cannot be fetched.
+if (changes) saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
 enhance();
 localise(document);
 document.querySelectorAll(".history").forEach(regroup);
-// A page that shows the response to a form cannot be fetched again.
-if (changes && !document.querySelector("[role=alert]")) {
+if (changes) {
   listen();
   document.addEventListener("visibilitychange", listen);
   if (isList) {

@@ -61,6 +61,8 @@ async function submit(form, button, isAutomatic) {
   const fields = new URLSearchParams(new FormData(form));
   if (button?.name) fields.append(button.name, button.value);
   if (form.dataset.passkey === "register") fields.append("secret", location.hash.slice(1));
+  // If the server shows the form again, it must open the prompt again.
+  if (form.dataset.passkey === "confirm") fields.append("prompt", "passkey");
 
   try {
     const response = await fetch(`/challenge${path}`, { method: "POST", body: fields, signal });
@@ -80,7 +82,7 @@ async function submit(form, button, isAutomatic) {
 }
 
 addEventListener("submit", (event) => {
-  if (!event.target.dataset.passkey || event.submitter?.hidden) return;
+  if (event.defaultPrevented || !event.target.dataset.passkey || event.submitter?.hidden) return;
   event.preventDefault();
   submit(event.target, event.submitter, false);
 });

@@ -252,7 +252,7 @@ impl ApprovalService {
 
 /// The workspaces in which the caller may resume. A distrusted admin keeps the role, but not this.
 fn resume_scope(caller: &Caller, namespace: &Namespace) -> Option<Scope> {
-    if caller.policy().people().distrusted.contains(caller.principal()) {
+    if caller.policy().people().is_distrusted(caller.principal()) {
         return None;
     }
     caller.scope_for(Rpc::Resume, namespace)

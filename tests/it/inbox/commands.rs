@@ -108,7 +108,8 @@ async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
             site.ask(run(&format!("{command} {target}"))).await;
         }
     }
-    site.log_in(&mut browser, "alice", "/?action=run&requester=tokens:backend&select=all").await;
+    site.log_in(&mut browser, "alice", "/?action=run&requester=tokens:backend").await;
+    browser.press("button", "Select all").await;
 
     for (width, height) in [DESKTOP, PHONE] {
         let layout = format!(
@@ -124,9 +125,13 @@ async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
     let shown = ["cd a↵", "Destroys infrastructure.", "Deletes files.", "Deny…"];
     check(&browser.text().await, &shown, &["u{a}", "Too risky", "Deny all"]);
 
-    browser.start_denial("not these").await;
+    browser
+        .run(
+            "await page.press('.deny > summary', 'Enter'); await page.fill('#reason', 'not these')",
+        )
+        .await;
     browser.picture("commands-denial").await;
     browser.check().await;
-    browser.press("button", "selected").await;
+    browser.run("await page.getByRole('button', { name: 'selected' }).press('Enter')").await;
     browser.see("9 of 9 decisions recorded").await;
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     OidcInbox,
-    reading::{Reader, check},
+    reading::{Reader, check, routine_ids},
 };
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
@@ -182,15 +182,14 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn group_is_decided_in_one_step_without_javascript() {
-    let settings = json!({ "javaScriptEnabled": false });
-    let mut phone = Browser::with(PHONE, settings).await;
+async fn group_is_decided_in_one_step() {
+    let mut phone = Browser::new(PHONE).await;
     let site = OidcInbox::with_policy(ACTIONS).await;
     let odd = fill(&site).await;
     let state = async |id: &str| site.backend.state(id).await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.press("link", GROUP).await;
-    phone.press("link", "Select all 182").await;
+    phone.press("button", "Select all 182").await;
     phone.see("Clear selection").await;
     let unseen = clean_up(&site, "preview-2000").await;
     phone.run("await page.getByRole('button', { name: 'Approve' }).press('Enter')").await;
@@ -275,11 +274,8 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let selected = async |action: &str| {
-        let page =
-            alice.read(&format!("/?action={action}&requester=tokens:backend&select=all")).await;
-        let boxes = page.lines().filter(|line| line.contains(" checked>"));
-        let ids = boxes.filter_map(|line| Some(line.split_once("value=\"")?.1.split_once(' ')?.0));
-        (ids.map(Value::from).collect::<Value>(), page)
+        let page = alice.read(&format!("/?action={action}&requester=tokens:backend")).await;
+        (routine_ids(&page).into_iter().map(Value::from).collect::<Value>(), page)
     };
 
     let (ids, page) = selected("run").await;
@@ -321,10 +317,9 @@ async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
     }
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
+    let page = alice.read("/?action=refund&requester=tokens:backend").await;
 
-    let is_selected =
-        |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
+    let is_selected = |id: &String| routine_ids(&page).contains(&id.as_str());
     assert_eq!(ids.iter().map(is_selected).collect::<Vec<_>>(), [true, true, true, false, false]);
     check(&page, &[&padded], &[]);
 }
@@ -341,6 +336,6 @@ async fn group_shows_the_commands_that_a_title_leaves_out() {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let page = alice.read("/?action=run&requester=tokens:backend&select=all").await;
+    let page = alice.read("/?action=run&requester=tokens:backend").await;
     check(&page, &["drafts", "Documents"], &[]);
 }

@@ -2,12 +2,15 @@
 
 mod assets;
 mod attacks;
+mod changed_requests;
 mod claimed_names;
 mod commands;
 mod deciding;
 mod drafts;
 mod earlier;
 mod equal_titles;
+mod finding;
+mod forms;
 mod groups;
 mod history;
 mod http_requests;
@@ -27,6 +30,7 @@ mod recipes;
 mod revoked_before;
 mod search;
 mod sessions;
+mod signing_in;
 mod stopping;
 mod uuids;
 mod wording;
@@ -38,6 +42,7 @@ use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 use crate::{
     browser::Browser,
     database::Database,
+    edit::Edit,
     harness::Caller,
     port::unused_host,
     provider::{Provider, SECRET},
@@ -79,10 +84,20 @@ impl OidcInbox {
         Self::on(Database::new().await, &policy, config).await
     }
 
+    async fn with_alias_claim() -> Self {
+        let policy = policy_text() + APPROVERS;
+        let configure = |config: String| config.add_key("auth.jwt.corp.alias_claim", "email");
+        Self::start(Database::new().await, &policy, configure).await
+    }
+
     async fn on(database: Database, policy: &str, config: &str) -> Self {
+        Self::start(database, policy, |usual| usual + config).await
+    }
+
+    async fn start(database: Database, policy: &str, configure: impl Fn(String) -> String) -> Self {
         let address = unused_host();
         let provider = Provider::start().await;
-        let config = provider.config(address) + config;
+        let config = configure(provider.config(address));
         let process =
             ServerBuilder::new(&database.url).policy(policy).config(&config).spawn().await;
         let backend = process.caller("backend").await;

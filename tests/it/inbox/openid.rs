@@ -1,9 +1,9 @@
 //! Logins at a third-party OpenID provider.
 
-use std::process::Stdio;
+use std::{net::SocketAddr, process::Stdio};
 
 use serde_json::json;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use super::APPROVERS;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     edit::{Edit, inline},
     port::unused_host,
     provider::{CLIENT, SECRET, config},
-    server::{ServerBuilder, policy_text},
+    server::{Process, ServerBuilder, policy_text},
     tool::{listening, tool},
 };
 
@@ -21,11 +21,16 @@ const LOG_IN: &str = "
     await page.locator('[name=password]').fill('any');
     await page.locator('[type=submit]').click()";
 
-#[tokio::test]
-#[ignore = "needs Chromium"]
-async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
-    let mut phone = Browser::new(PHONE).await;
-    for claims_parameter in [false, true] {
+/// A server whose page signs in at oidc-provider, and a request that needs a fresh login.
+struct Site {
+    inbox: SocketAddr,
+    request_url: String,
+    _provider: Child,
+    _server: Process,
+}
+
+impl Site {
+    async fn start(claims_parameter: bool) -> Self {
         let inbox = unused_host();
         let provider = unused_host();
         let issuer = format!("http://{provider}");
@@ -37,7 +42,8 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         let mut node = Command::new("node");
         node.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/inbox/provider.mjs"));
         node.args([tool("node-tests"), settings.to_string()]);
-        let _node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
+        let node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
+
         let database = Database::new().await;
         let policy =
             (policy_text() + APPROVERS).add_key("actions.wipe", inline("{ confirm = 'login' }"));
@@ -47,9 +53,21 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
             .spawn()
             .await;
         server.write("client-secret", SECRET);
-        server.caller("backend").await.require("w1", "wipe").await;
 
-        phone.open(&format!("http://{inbox}/")).await;
+        let id = server.caller("backend").await.require_pending_id("w1", "wipe").await;
+        let request_url = format!("http://{inbox}/approvals/{id}");
+        Self { inbox, request_url, _provider: node, _server: server }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
+    let mut phone = Browser::new(PHONE).await;
+    for claims_parameter in [false, true] {
+        let site = Site::start(claims_parameter).await;
+
+        phone.open(&format!("http://{}/", site.inbox)).await;
         phone.run(LOG_IN).await;
         phone.press("button", "Continue").await;
         phone.press("link", "Wipe in w1").await;
@@ -58,4 +76,42 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         phone.press("button", "Approve once").await;
         phone.see("Approved, not used yet").await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn one_login_from_a_link_confirms_its_decision_even_after_cancelling() {
+    let mut phone = Browser::new(PHONE).await;
+    let site = Site::start(false).await;
+
+    phone.open(&site.request_url).await;
+    phone.press("link", "Cancel").await;
+    phone.see("Sign-in was refused").await;
+    phone.press("link", "Try again").await;
+    phone.run(LOG_IN).await;
+    phone.press("button", "Continue").await;
+
+    phone.press("button", "Approve once").await;
+    phone.see("Approved, not used yet").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn back_after_signing_out_prompts_although_the_provider_remembers_her() {
+    let mut phone = Browser::new(PHONE).await;
+    let site = Site::start(false).await;
+    phone.open(&site.request_url).await;
+    phone.run(LOG_IN).await;
+    phone.press("button", "Continue").await;
+
+    phone.run("await page.locator('.account summary').click()").await;
+    phone.press("button", "Sign out").await;
+    phone.see("You are signed out").await;
+    phone.run("await page.goBack({ waitUntil: 'commit' })").await;
+    phone.run(LOG_IN).await;
+    phone.see("Wipe in w1").await;
+
+    // Only that one sign-in prompts.
+    phone.run("await context.clearCookies({ name: 'session' })").await;
+    phone.open_until(&site.request_url, "Wipe in w1").await;
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{
     OidcInbox,
-    reading::{Reader, check},
+    reading::{Reader, check, routine_ids},
 };
 use crate::{
     browser::{Browser, PHONE},
@@ -21,9 +21,7 @@ async fn name(site: &OidcInbox, id: &str, display_name: &str) {
 
 /// Whether each request is selected on a group's page.
 fn selected(page: &str, ids: &[String]) -> Vec<bool> {
-    let is_selected =
-        |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
-    ids.iter().map(is_selected).collect()
+    ids.iter().map(|id| routine_ids(page).contains(&id.as_str())).collect()
 }
 
 #[tokio::test]
@@ -79,7 +77,7 @@ async fn select_all_leaves_out_the_workspace_with_an_odd_name() {
         ids.push(site.request(&workspace, "delete_workspace").await);
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let page = alice.read("/?action=delete_workspace&requester=tokens:backend&select=all").await;
+    let page = alice.read("/?action=delete_workspace&requester=tokens:backend").await;
     assert_eq!(selected(&page, &ids), [true, true, false]);
 }
 
@@ -97,7 +95,7 @@ async fn select_all_leaves_out_requests_with_a_diff() {
         ids.push(site.backend.require_pending(request_with(PAYMENTS, "scale", context)).await.id);
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let page = alice.read("/?action=scale&requester=tokens:backend&select=all").await;
+    let page = alice.read("/?action=scale&requester=tokens:backend").await;
     assert_eq!(selected(&page, &ids), [false; 3]);
 }
 
@@ -118,7 +116,7 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
     }
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
+    let page = alice.read("/?action=refund&requester=tokens:backend").await;
 
     assert_eq!(selected(&page, &ids), [true, true, true, false]);
     assert_eq!(page.matches(">amount<").count(), 1, "only the cut one is repeated: {page}");

@@ -39,11 +39,13 @@ impl Site {
         Self { address: fixture.server.inbox_address.unwrap(), client }
     }
 
-    /// Gets a page, or posts a form.
+    /// Gets a page, or posts a form of a page that the subject has opened.
     pub async fn send(&self, subject: &str, path: &str, form: Option<&str>) -> Response {
         let url = format!("http://{}{path}", self.address);
         let request = match form {
-            Some(form) => self.client.post(url).body(form.to_owned()),
+            Some(form) => {
+                self.client.post(url).body(format!("{form}&signed_in_as={}", principal(subject)))
+            }
             None => self.client.get(url),
         };
         let cookie = format!("__Host-session={subject}");

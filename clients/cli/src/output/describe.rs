@@ -24,9 +24,14 @@ use crate::exit::{CommandFailure, Exit};
 /// The length of a reason in a list: two lines.
 const MAX_REASON_CHARS: usize = 130;
 
-/// Escaped lines such as `Denied: Delete payments-prod in ops`, by the ids of the denied or revoked
-/// requests that an approval's notices quote.
-pub(crate) type RejectedTitles = HashMap<String, String>;
+/// What the earlier requests add to the notices that quote them.
+#[derive(Default)]
+pub(crate) struct Rejected {
+    /// Escaped lines such as `Denied: Delete payments-prod in ops`, by the ids of their requests.
+    pub(super) titles: HashMap<String, String>,
+    /// What has changed since an approver sent the requester's last request back.
+    pub(super) changes: Option<Comparison>,
+}
 
 /// An approval as `show` and `approve` print it.
 pub(crate) struct Description {
@@ -55,12 +60,22 @@ pub(crate) fn compare(
     Ok(Comparison::new((approval, &canonical(approval)?), earlier, rule))
 }
 
+/// Compares an approval with the request that an approver sent back before it.
+pub(super) fn compare_with_sent_back(
+    approval: &Approval,
+    sent_back: &Approval,
+    rule: &ActionPolicy,
+) -> Result<Comparison, CommandFailure> {
+    let rule = display::context::rule_for(approval, rule);
+    Ok(Comparison::with_sent_back(&canonical(sent_back)?, &canonical(approval)?, &rule))
+}
+
 /// The complete approval, and the policy's description of its action. The most important comes
 /// first: for an open approval the operation, and for a closed one its outcome.
 pub(crate) fn full(
     approval: &Approval,
     rule: &ActionPolicy,
-    rejected: &RejectedTitles,
+    rejected: &Rejected,
     comparison: Option<&Comparison>,
     detail: ComparisonDetail,
 ) -> Result<Description, CommandFailure> {
@@ -72,7 +87,7 @@ pub(crate) fn full(
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
 
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    lines.add_notices(approval.notices(), rejected);
+    lines.add_notices(approval.notices(), rejected, detail);
     if !is_open {
         lines.add_state(approval);
     }
@@ -258,7 +273,7 @@ pub(crate) struct Lines(pub(crate) String);
 
 impl Lines {
     /// Adds the notices. Those about earlier requests form a paragraph with headings.
-    fn add_notices(&mut self, notices: &[Notice], rejected: &RejectedTitles) {
+    fn add_notices(&mut self, notices: &[Notice], rejected: &Rejected, detail: ComparisonDetail) {
         let mut heading = None;
         for notice in notices {
             if display::notices::heading(notice) != heading {
@@ -269,10 +284,16 @@ impl Lines {
 
             let label = if notice.warning { "warning" } else { "note" };
             let style = if notice.emphasized { TITLE } else { anstyle::Style::new() };
-            let title = after("\n", rejected.get(&notice.approval_id).map_or("", String::as_str));
+            let title =
+                after("\n", rejected.titles.get(&notice.approval_id).map_or("", String::as_str));
             self.add(label, &format!("{style}{}{style:#}{title}", sentence(notice)));
             let quote = after(": ", &Visible(&notice.quote).to_string());
             self.add("see", &format!("{}{quote}", Visible(&notice.approval_id)));
+            if let Some(changes) = &rejected.changes
+                && display::notices::is_sent_back(notice)
+            {
+                self.add("changed", &context::comparison(changes, detail));
+            }
         }
 
         if heading.is_some() {
@@ -321,7 +342,7 @@ mod tests {
 
     fn body(approval: &Approval) -> String {
         let rule = ActionPolicy::default();
-        full(approval, &rule, &RejectedTitles::new(), None, ComparisonDetail::Folded).unwrap().body
+        full(approval, &rule, &Rejected::default(), None, ComparisonDetail::Folded).unwrap().body
     }
 
     #[test]

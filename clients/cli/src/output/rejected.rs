@@ -1,35 +1,45 @@
-//! The titles of the denied and revoked requests that an approval's notices quote.
+//! The denied, revoked and sent-back requests that an approval's notices quote.
 
 use approval_client::proto::{ActionPolicy, Approval};
 use approval_display::{
-    capitalised, context::rule_for, difference::differences, notices::rejected_id, outcome_word,
+    capitalised,
+    context::rule_for,
+    difference::differences,
+    notices::{is_sent_back, rejected_id},
+    outcome_word,
     summary::Summary,
 };
 
 use super::{
-    describe::{RejectedTitles, after, title},
+    describe::{Rejected, after, compare_with_sent_back, title},
     listing::context_of,
 };
 use crate::authority::Authority;
 
-/// Reads each request once. An erased or unreadable request gets no title. The server has already
+/// Reads each request once. An erased or unreadable request is left out. The server has already
 /// sent the warnings, so a failure here must not prevent a decision.
-pub(crate) async fn read_titles(
+pub(crate) async fn read(
     authority: &Authority,
     approval: &Approval,
     rule: &ActionPolicy,
-) -> RejectedTitles {
-    let mut titles = RejectedTitles::new();
-    for id in approval.notices().iter().filter_map(rejected_id) {
-        if let Ok(rejected) = authority.get(id).await
-            && rejected.erase_time.is_none()
-        {
-            let outcome = capitalised(outcome_word(&rejected));
-            let difference = after("\ndiffers by ", &difference(&rejected, approval, rule));
-            titles.insert(id.to_owned(), format!("{outcome}: {}{difference}", title(&rejected)));
+) -> Rejected {
+    let mut found = Rejected::default();
+    for notice in approval.notices() {
+        let Some(id) = rejected_id(notice) else { continue };
+        let Ok(rejected) = authority.get(id).await else { continue };
+        if rejected.erase_time.is_some() {
+            continue;
         }
+
+        let mut line = format!("{}: {}", capitalised(outcome_word(&rejected)), title(&rejected));
+        if is_sent_back(notice) {
+            found.changes = compare_with_sent_back(approval, &rejected, rule).ok();
+        } else {
+            line += &after("\ndiffers by ", &difference(&rejected, approval, rule));
+        }
+        found.titles.insert(id.to_owned(), line);
     }
-    titles
+    found
 }
 
 /// The parameter that tells a rejected request from the pending one. Empty if their titles do.

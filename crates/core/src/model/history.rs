@@ -34,6 +34,9 @@ pub enum EndingKind {
     ActionDenied,
     ActionLifted,
     ActionChangeRequested,
+    /// The last request that was sent back for a change before this one was made, with the same
+    /// principal, `on_behalf_of`, action and workspace. It counts until one of theirs is approved.
+    SentBack,
     ActionRevoked,
     /// A run of the action failed, or its result is unknown.
     ActionFailed,

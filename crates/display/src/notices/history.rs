@@ -18,6 +18,20 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
         endings.retain(|ending| ending.kind != EndingKind::ActionLifted);
     }
 
+    // A request that was sent back is reported once, by the notice that says most about it.
+    let sent_back = history.iter().find(|ending| ending.kind == EndingKind::SentBack);
+    if let Some(sent_back) = sent_back {
+        let is_repeated = history.iter().any(|ending| {
+            let is_exact = ending.kind == EndingKind::ChangeRequested && !ending.is_other_operation;
+            is_exact && ending.time == sent_back.time && !sent_back.is_other_operation
+        });
+        endings.retain(|ending| match ending.kind {
+            EndingKind::ActionChangeRequested => ending.time != sent_back.time,
+            EndingKind::SentBack => !is_repeated,
+            _ => true,
+        });
+    }
+
     let mut notices = Vec::new();
     for ending in endings {
         let time =
@@ -96,6 +110,19 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
             "Earlier change request",
             Message::at(&format!("An approver asked for a change to {sibling}"), time, "."),
         ),
+        // It does not say that the question was answered, because only a person can judge that.
+        EndingKind::SentBack => Notice {
+            scope: NoticeScope::Request.into(),
+            ..warning(
+                NoticeKind::ActionChangeRequested,
+                "Follows a change request",
+                Message::at(
+                    "An approver sent back an earlier request from this requester",
+                    time,
+                    ". Check everything that differs from it.",
+                ),
+            )
+        },
         EndingKind::ActionRevoked => warning(
             NoticeKind::RecentRevocation,
             "Action revoked recently",

@@ -16,7 +16,7 @@ use approval_core::approval::history::Ending;
 use self::time::Message;
 pub use self::{
     budget::balance,
-    scope::{heading, is_about_others, rejected_id},
+    scope::{heading, is_about_others, is_sent_back, rejected_id},
     shared::{SharedNotice, shared},
     time::{local_message, split_at_time},
 };

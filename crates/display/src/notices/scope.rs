@@ -61,6 +61,12 @@ pub fn is_about_others(notice: &Notice) -> bool {
     notice.scope() == NoticeScope::Action
 }
 
+/// Whether the notice names the request that this one follows, after an approver sent it back for a
+/// change. Pages and `show` compare the two.
+pub fn is_sent_back(notice: &Notice) -> bool {
+    notice.kind() == NoticeKind::ActionChangeRequested && notice.scope() == NoticeScope::Request
+}
+
 /// The id of the request for another operation that a notice reports as denied, revoked or sent
 /// back for a change. `None` for other notices, and if the reader may not see that request.
 ///

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use approval_core::error::Error;
+use approval_policy::Policy;
 use jiff::Timestamp;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -80,6 +81,21 @@ impl SignIn {
         let access = self.access.borrow().clone();
         let credentials = Credentials { bearer: Some(token), certificate: None };
         access.authenticate(credentials, ANYBODY, now).await
+    }
+
+    pub fn policy(&self) -> Arc<Policy> {
+        self.access.borrow().policy.clone()
+    }
+
+    /// A copy that keeps the current policy and credentials, whatever is reloaded later.
+    pub fn snapshot(&self) -> Self {
+        let (_, access) = watch::channel(self.access.borrow().clone());
+        Self { access }
+    }
+
+    /// Waits for a reload that this handle has not reported yet. False if none can follow.
+    pub async fn reloaded(&mut self) -> bool {
+        self.access.changed().await.is_ok()
     }
 
     /// The current issuers, which verify the ID token of a login.

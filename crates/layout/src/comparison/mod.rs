@@ -132,6 +132,19 @@ impl Comparison {
         })
     }
 
+    /// Compares a request with the one that an approver sent back before it. It is never collapsed
+    /// and omits no field, because the requester may have changed more than was asked for.
+    pub fn with_sent_back(sent_back: &Context, context: &Context, rule: &ActionPolicy) -> Self {
+        let [old, new] = parse_both([sent_back, context], rule, None);
+        let changes = Block::of_diff(Diff::new(Some(&old), Some(&new), diff::TIMEOUT));
+        Self {
+            heading: "Compared with the request that was sent back",
+            summary: changes.summary(),
+            changes: fold::fold(changes.lines),
+            ..Self::default()
+        }
+    }
+
     fn without_diff(heading: &'static str, time: Option<Timestamp>, summary: &str) -> Self {
         Self { heading, time, summary: summary.to_owned(), ..Self::default() }
     }

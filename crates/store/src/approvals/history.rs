@@ -34,6 +34,10 @@ use crate::{
 ///   operation: `refusal` has its latest one, unless a run has ended that. They are looked for
 ///   among the last [`MAX_COUNT`], each of which took a person's decision. The count of denials
 ///   skips the exact operation too.
+/// - `SENT_BACK` is looked for among the action's last [`MAX_COUNT`] requests for a change. No
+///   index has the time of an approval, so the one that ends it is looked for among that many of
+///   the first runs since, the last runs, and the workspace's newest requests. If it is missed,
+///   approvers only see a comparison for longer.
 /// - A failure of the exact operation is `FAILED` instead of `ACTION_FAILED`.
 /// - An erased request counts only among the action's endings, so the operation stays hidden. An
 ///   erased revocation does not count, because the index recognises it by the erased names.
@@ -42,8 +46,10 @@ SELECT /* history() */ q.ordinal, e.kind, e.time, e.count::integer, e.id, a.work
     coalesce(a.request_hash <> q.request_hash AND a.erase_time IS NULL, false) AS is_other,
     CASE WHEN length(a.quote) > $8::bigint THEN left(a.quote, $8::integer - 1) || '…'
         ELSE coalesce(a.quote, '') END AS quote
-FROM unnest($2::bytea[], $3::bytea[], $4::text[], $5::text[], $6::timestamptz[])
-    WITH ORDINALITY AS q (request_hash, denial_hash, workspace_id, action, create_time, ordinal)
+FROM unnest($2::bytea[], $3::bytea[], $4::text[], $5::text[], $6::timestamptz[],
+        $9::text[], $10::text[])
+    WITH ORDINALITY AS q (request_hash, denial_hash, workspace_id, action, create_time,
+        requested_by, on_behalf_of, ordinal)
 CROSS JOIN LATERAL (
     WITH last_run AS (
         (
@@ -189,6 +195,51 @@ CROSS JOIN LATERAL (
         ORDER BY d.deny_time DESC LIMIT 1
     ) AS d
     UNION ALL
+    SELECT 'SENT_BACK', sent.id, sent.time, 0 FROM (
+        SELECT d.id, d.time FROM (
+            SELECT d.approval_id AS id, d.deny_time AS time FROM approval_authority.denials AS d
+            WHERE d.namespace = $1 AND d.workspace_id = q.workspace_id AND d.action = q.action
+                AND d.kind = 'CHANGE_REQUESTED' AND d.deny_time <= q.create_time
+            ORDER BY d.deny_time DESC LIMIT $7
+        ) AS d
+        WHERE (
+            SELECT a.requested_by = q.requested_by AND a.on_behalf_of = q.on_behalf_of
+                AND a.erase_time IS NULL
+            FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = d.id
+        )
+        ORDER BY d.time DESC LIMIT 1
+    ) AS sent
+    WHERE NOT EXISTS (
+        SELECT later.decide_time FROM (
+            (
+                SELECT a.requested_by, a.on_behalf_of, a.action, a.state, a.decide_time
+                FROM approval_authority.approvals AS a
+                WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
+                    AND a.consumed_by IS NOT NULL AND a.consume_time > sent.time
+                ORDER BY a.consume_time LIMIT $7
+            )
+            UNION ALL
+            (
+                SELECT a.requested_by, a.on_behalf_of, a.action, a.state, a.decide_time
+                FROM approval_authority.approvals AS a
+                WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
+                    AND a.consumed_by IS NOT NULL AND a.consume_time > sent.time
+                ORDER BY a.consume_time DESC LIMIT $7
+            )
+            UNION ALL
+            (
+                SELECT a.requested_by, a.on_behalf_of, a.action, a.state, a.decide_time
+                FROM approval_authority.approvals AS a
+                WHERE a.namespace = $1 AND a.workspace_id = q.workspace_id
+                ORDER BY a.id DESC LIMIT $7
+            )
+        ) AS later
+        WHERE later.requested_by = q.requested_by AND later.on_behalf_of = q.on_behalf_of
+            AND later.action = q.action AND later.state <> 'DENIED'
+            AND later.decide_time > sent.time
+        OFFSET 0
+    )
+    UNION ALL
     (
         SELECT 'ACTION_REVOKED', a.id, a.close_time, 0 FROM (
             SELECT a.id, a.request_hash, a.denial_hash, a.close_time
@@ -301,7 +352,7 @@ pub(super) async fn read(
         return Ok(history);
     }
 
-    let parameters: [&(dyn ToSql + Sync); 8] = [
+    let parameters: [&(dyn ToSql + Sync); 10] = [
         &namespace.as_str(),
         &column(requests, |request| &request.operation.request_hash.as_bytes()[..]),
         &column(requests, |request| &request.operation.denial_hash.as_bytes()[..]),
@@ -310,6 +361,10 @@ pub(super) async fn read(
         &column(requests, |request| request.create_time),
         &i64::from(MAX_COUNT),
         &sql_limit(max_quote_chars),
+        &column(requests, |request| request.operation.requested_by.as_str()),
+        &column(requests, |request| {
+            request.operation.on_behalf_of.as_ref().map_or("", |name| name.as_str())
+        }),
     ];
     for row in &on.rows(HISTORY, &parameters).await? {
         let index = ordinal_to_index(Columns::of(row).get("ordinal")?, requests.len())?;

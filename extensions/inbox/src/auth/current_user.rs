@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_api::names::{Alias, Namespace};
+use approval_api::{names::Namespace, selector::Selector};
 use approval_core::error::Error;
 use approval_service::{
     extension::{
@@ -26,15 +26,15 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::{
-    problems::{database_response, no_role},
-    request_checks::is_navigation,
+    links::login_again_path,
+    problems::{database_response, is_navigation, return_path},
 };
 use crate::{
     Inbox,
     form::{NamespaceField, Query},
     view::{
         approval::card::MAX_REVIEW_REQUESTS,
-        layout::{Layout, Problem},
+        layout::{Layout, Problem, display_name},
         stops::Banner,
     },
 };
@@ -64,6 +64,8 @@ pub(crate) struct CurrentUser {
     pub(crate) is_refresh: bool,
     /// The turns in which this request's page is built.
     pub(crate) turns: TurnQueue,
+    /// See [`Inbox::group_update_link`].
+    group_update_link: Option<(&'static str, String)>,
     session: Session,
     sign_in: SignIn,
     /// [`Self::begin_page`] reads it, so that no form waits for the stops before it commits.
@@ -107,8 +109,13 @@ impl CurrentUser {
         let can_stop = self.caller.scope_for(Rpc::Stop, &self.namespace).is_some();
         let stop = if can_stop { link("/stop", &self.namespace, &[]) } else { String::new() };
         let has_several = self.caller.has_role_outside(&self.namespace);
-        let layout =
-            Layout::new(title.into(), current_path, self.name(), &self.namespace, has_several);
+        let layout = Layout::new(
+            title.into(),
+            current_path,
+            display_name(&self.caller),
+            &self.namespace,
+            has_several,
+        );
 
         let banner = self.banner.get().cloned().unwrap_or_default();
         let observed_backends = match self.caller.scope_for(Rpc::ListApprovals, &self.namespace) {
@@ -148,14 +155,23 @@ impl CurrentUser {
             error => grpc_status::message(error),
         };
 
-        let next = ("Back to inbox", link("/", &self.namespace, &[]));
-        Problem { layout: Box::new(self.layout(title, "")), status, text, next }
+        let next = match self.home_namespace() {
+            Some(namespace) => ("Back to inbox", link("/", &namespace, &[])),
+            None => ("Sign in with another account", login_again_path("/")),
+        };
+        let alternative = match status {
+            StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => self.group_update_link.clone(),
+            _ => None,
+        };
+        Problem { layout: Box::new(self.layout(title, "")), status, text, next, alternative }
     }
 
-    /// The name to display for the person.
-    pub(crate) fn name(&self) -> &str {
-        let alias = self.caller.alias().map(Alias::as_str);
-        alias.unwrap_or_else(|| self.caller.principal().subject())
+    /// The page's namespace if the person has an inbox there, or else the first where they do.
+    pub(crate) fn home_namespace(&self) -> Option<Namespace> {
+        match self.caller.calling(Rpc::ListApprovals).namespaces() {
+            Selector::Some(listed) if !listed.contains(&self.namespace) => listed.first().cloned(),
+            Selector::Some(_) | Selector::All => Some(self.namespace.clone()),
+        }
     }
 
     /// Whether the person confirms decisions with a passkey, instead of signing in again.
@@ -218,7 +234,7 @@ impl CurrentUser {
         if needs_role && !caller.has_any_role() {
             // The session stays deleted even if the permissions are restored.
             inbox.logins.end_session(&key).await.map_err(database_response)?;
-            return Err(no_role(&session.principal, None).into_response());
+            return Err(inbox.no_role(&caller, return_path(parts)).into_response());
         }
 
         let Query { query, .. } = Query::<NamespaceQuery>::from_request_parts(parts, &()).await?;
@@ -234,6 +250,7 @@ impl CurrentUser {
             session_hash: key,
             is_refresh: !is_navigation(parts),
             turns,
+            group_update_link: inbox.group_update_link(return_path(parts)),
             session,
             sign_in: inbox.sign_in.clone(),
             banner: OnceCell::new(),

@@ -8,16 +8,16 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::{
-    oidc::{LoginError, OidcProvider, challenge},
+    links::{local_path, login_path, renew_login_path},
+    oidc::{Freshness, LoginError, OidcProvider, challenge},
     one_time_link::{OneTimeLink, link_required},
     passkeys::Passkeys,
-    pending_login::PendingLogin,
+    pending_login::{CONFIRMATION_SUFFIX, PendingLogin},
     session::{SESSION_COOKIE, new_key},
-    terminal,
 };
 use crate::{
     Inbox,
@@ -25,12 +25,12 @@ use crate::{
     view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render},
 };
 
-/// Tolerated difference between the provider's clock and ours.
-const CLOCK_LEEWAY: SignedDuration = SignedDuration::from_secs(30);
+/// Set from a sign-out until the next login. The provider's own session is still open, so without
+/// a prompt, the Back button would sign the person in again.
+pub(super) const SIGNED_OUT_COOKIE: &str = "signed-out";
 
-/// The maximum length of the path to return to after a login. It is stored in the login's cookie,
-/// where each byte can take three of the 4,096 allowed (RFC 6265 section 6.1).
-const MAX_RETURN_PATH_BYTES: usize = 1_300;
+/// The longest that browsers keep a cookie (RFC 6265bis, section 5.5).
+const SIGNED_OUT_SECS: u64 = 400 * 24 * 60 * 60;
 
 /// How people sign in.
 pub enum LoginMethod {
@@ -57,6 +57,8 @@ pub(crate) struct LoginQuery {
     next: Trimmed,
     /// Any value forces a new login.
     again: Trimmed,
+    /// Any value asks the provider even if there is a session, but without forcing a prompt.
+    renew: Trimmed,
 }
 
 pub(crate) async fn start_login(
@@ -67,7 +69,7 @@ pub(crate) async fn start_login(
     let verifier = new_key();
     let next = local_path(&query.next);
     let force_login = !query.again.is_empty();
-    if !force_login && inbox.is_signed_in(&headers).await? {
+    if !force_login && query.renew.is_empty() && inbox.is_signed_in(&headers).await? {
         return Ok(redirect(next));
     }
 
@@ -89,17 +91,36 @@ impl Inbox {
         force_login: bool,
     ) -> Result<Response, Problem> {
         let provider = self.provider()?;
-        let state = new_key();
+        let has_confirmations = self.sign_in.policy().has_confirmations();
+        let freshness = if force_login || self.cookie(headers, SIGNED_OUT_COOKIE).is_some() {
+            Freshness::Prompt
+        } else if has_confirmations {
+            Freshness::ReportTime
+        } else {
+            Freshness::Any
+        };
+
+        let mut state = new_key();
+        if force_login && has_confirmations && next != "/" {
+            state += CONFIRMATION_SUFFIX;
+        }
         let issuers = self.sign_in.issuers();
         let url = provider
-            .login_url(&state, challenge, force_login, &issuers)
+            .login_url(&state, challenge, freshness, &issuers)
             .await
-            .map_err(login_problem)?;
+            .map_err(|failure| login_problem(&failure, login_path(next)))?;
 
         let next: String = form_urlencoded::byte_serialize(next.as_bytes()).collect();
         let login = PendingLogin { state: &state, verifier, time: Timestamp::now(), next: &next };
         let cookies = self.store_login(headers, &login);
         Ok(redirect_with_cookies(url.as_str(), &cookies))
+    }
+
+    /// A link that reads the person's groups from the provider again, and returns to `back`. `None`
+    /// if people sign in another way.
+    pub(super) fn group_update_link(&self, back: &str) -> Option<(&'static str, String)> {
+        self.provider().ok()?;
+        Some(("Joined a group? Sign in again", renew_login_path(back)))
     }
 
     pub(super) fn provider(&self) -> Result<&OidcProvider, Problem> {
@@ -114,113 +135,29 @@ impl Inbox {
     }
 }
 
-/// The provider's response (RFC 6749, section 4.1.2).
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct CallbackQuery {
-    state: Trimmed,
-    code: Trimmed,
-    error: Trimmed,
-}
-
-/// The provider redirects people here after they log in.
-pub(crate) async fn callback(
-    State(inbox): State<Arc<Inbox>>,
-    headers: HeaderMap,
-    Query { query, .. }: Query<CallbackQuery>,
-) -> Result<Response, Problem> {
-    let provider = inbox.provider()?;
-    let Some(pending) = inbox.pending_login(&headers, &query.state) else {
-        if inbox.is_signed_in(&headers).await? {
-            return Ok(redirect("/"));
-        }
-        let text = "It took too long, or its link was opened in another browser.";
-        return Err(Problem::new(StatusCode::BAD_REQUEST, "This sign-in has expired", text));
-    };
-
-    let next = pending.decoded_next();
-
-    let code = query.code.as_str();
-    if code.is_empty() {
-        // Some providers refuse a second login in the same browser.
-        if inbox.is_signed_in(&headers).await? {
-            return Ok(redirect(local_path(&next)));
-        }
-        // Such as access_denied (RFC 6749, section 4.1.2.1).
-        let why = approval_api::escape::Visible(query.error.as_str()).to_string();
-        return Err(Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", why));
-    }
-
-    if let Some((port, challenge)) = pending.terminal() {
-        return terminal::page(provider, code, port, challenge).await;
-    }
-
-    let issuers = inbox.sign_in.issuers();
-    let logged_in =
-        provider.redeem(code, pending.verifier, &issuers).await.map_err(login_problem)?;
-    // The provider may have redirected a user whose login there is old.
-    let is_fresh =
-        logged_in.identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
-
-    let mut response = inbox
-        .begin_session(logged_in.identity, None, local_path(&next), is_fresh, &headers)
-        .await?;
-    add_cookies(&mut response, &[inbox.forget_login(&pending)]);
-    Ok(response)
-}
-
 pub(crate) async fn logout(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     inbox.end_session(&headers).await?;
-    let cookie = inbox.set_cookie(SESSION_COOKIE, "", 0);
+
+    let mut cookies = vec![inbox.set_cookie(SESSION_COOKIE, "", 0)];
+    if inbox.provider().is_ok() {
+        cookies.push(inbox.set_cookie(SIGNED_OUT_COOKIE, "1", SIGNED_OUT_SECS));
+        // A login that another tab has started would not prompt.
+        cookies.extend(inbox.evict_old_logins(&headers, 0));
+    }
+
     let page = Problem::new(StatusCode::OK, "You are signed out", "You can close this page.");
     let mut response = page.into_response();
-    add_cookies(&mut response, &[cookie]);
+    add_cookies(&mut response, &cookies);
     Ok(response)
 }
 
-/// The sign-in link that returns to `back` afterwards.
-pub(crate) fn login_path(back: &str) -> String {
-    let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", back).finish();
-    format!("/login?{query}")
-}
-
-/// The path that signs a person in again, for a decision that needs a fresh login.
-pub(crate) fn login_again_path(back: &str) -> String {
-    format!("{}&again=1", login_path(back))
-}
-
-/// A local path that is safe to return to after the login. Anything else could be an open redirect.
-pub(crate) fn local_path(next: &str) -> &str {
-    let is_local = next.len() <= MAX_RETURN_PATH_BYTES
-        && next.starts_with('/')
-        && !next.starts_with("//")
-        && !next.contains(['\\', '\r', '\n', '\t']);
-    if is_local { next } else { "/" }
-}
-
-pub(super) fn login_problem(failure: LoginError) -> Problem {
+/// `retry` is the path that starts the login again.
+pub(super) fn login_problem(failure: &LoginError, retry: String) -> Problem {
     // At `debug`, because anyone can cause it.
     tracing::debug!(%failure, "a login failed");
-    Problem::new(StatusCode::BAD_GATEWAY, "Sign-in failed", format!("{failure}."))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn login_redirects_only_to_local_paths() {
-        assert_eq!(local_path("/approvals/1?namespace=acme"), "/approvals/1?namespace=acme");
-        for elsewhere in
-            ["", "https://evil.example", "//evil.example", "/\\evil.example", "/\t/evil.example"]
-        {
-            assert_eq!(local_path(elsewhere), "/", "{elsewhere:?}");
-        }
-        let many =
-            format!("/review?{}", "approval=01a28571-6b3e-71c5-b7fe-506124a39a90&".repeat(99));
-        assert_eq!(local_path(&many), "/", "no cookie has room for it");
-    }
+    let problem = Problem::new(StatusCode::BAD_GATEWAY, "Sign-in failed", format!("{failure}."));
+    Problem { next: ("Try again", retry), ..problem }
 }

@@ -51,6 +51,9 @@ const MAX_CONCURRENT_EXCHANGES: usize = 8;
 /// the password in a loop.
 const MAX_LOGIN_AGE_SECS: &str = "10";
 
+/// A `max_age` of a year. It prompts nobody, but obliges the provider to send `auth_time`.
+const ANY_LOGIN_AGE_SECS: &str = "31536000";
+
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// An OpenID provider at which the page is a client.
@@ -84,11 +87,23 @@ struct ProviderMetadata {
     claims_parameter_supported: bool,
 }
 
+/// What a login asks of a provider at which the person may still be logged in.
+#[derive(Clone, Copy)]
+pub(super) enum Freshness {
+    Any,
+    /// Say when they logged in. If that is just now, it confirms a decision without a second login.
+    ReportTime,
+    /// Make them log in again.
+    Prompt,
+}
+
 /// The result of a successful login.
 pub(crate) struct LoggedIn {
     pub(crate) identity: Identity,
     /// The ID token, for a terminal.
     pub(crate) token: String,
+    /// Why the claims that the ID token lacks could not be read.
+    pub(crate) userinfo_failure: Option<LoginError>,
 }
 
 /// Why a login failed. It holds no secrets.
@@ -105,6 +120,8 @@ pub enum LoginError {
         /// Such as `invalid_client` or `invalid_grant` (RFC 6749, section 5.2).
         code: String,
     },
+    #[error("{0} answered {1}")]
+    Status(String, StatusCode),
     #[error("{0} gave a login that is not valid for this page; the log says why")]
     Invalid(String),
     #[error("the client secret cannot be read: {0}")]
@@ -114,9 +131,16 @@ pub enum LoginError {
 }
 
 impl LoginError {
-    /// Whether the provider rejects our client id or secret.
+    /// Whether the token endpoint rejects our client id or secret. Providers differ in the code
+    /// that comes with a 401: Keycloak sends `unauthorized_client`.
     fn is_invalid_client(&self) -> bool {
-        matches!(self, Self::ErrorCode { code, .. } if code == "invalid_client")
+        match self {
+            Self::ErrorCode { status, code, .. } => {
+                *status == StatusCode::UNAUTHORIZED || code == "invalid_client"
+            }
+            Self::Status(_, status) => *status == StatusCode::UNAUTHORIZED,
+            _ => false,
+        }
     }
 }
 
@@ -148,13 +172,12 @@ impl OidcProvider {
         })
     }
 
-    /// The URL at which a person logs in. With `force_login`, they must do so even if they are
-    /// still logged in there.
+    /// The URL at which a person logs in.
     pub(super) async fn login_url(
         &self,
         state: &str,
         challenge: &str,
-        force_login: bool,
+        freshness: Freshness,
         issuers: &Issuers,
     ) -> Result<Url, LoginError> {
         let ProviderMetadata {
@@ -172,12 +195,18 @@ impl OidcProvider {
             .append_pair("code_challenge", challenge)
             .append_pair("code_challenge_method", "S256");
 
-        if force_login {
+        match freshness {
+            Freshness::Any => {}
+            Freshness::ReportTime => {
+                url.query_pairs_mut().append_pair("max_age", ANY_LOGIN_AGE_SECS);
+            }
             // Some providers ignore either parameter on its own. With max_age, the ID token must
             // have auth_time.
-            url.query_pairs_mut()
-                .append_pair("prompt", "login")
-                .append_pair("max_age", MAX_LOGIN_AGE_SECS);
+            Freshness::Prompt => {
+                url.query_pairs_mut()
+                    .append_pair("prompt", "login")
+                    .append_pair("max_age", MAX_LOGIN_AGE_SECS);
+            }
         }
 
         let claims = issuers.claims(&self.issuer);
@@ -225,6 +254,7 @@ impl OidcProvider {
             _ => LoginError::Invalid(self.name.clone()),
         })?;
 
+        let mut userinfo_failure = None;
         let lacks_names = identity.missing_groups_reason.is_some()
             || !identity.may_approve
             || identity.claimed_names.is_empty();
@@ -234,11 +264,14 @@ impl OidcProvider {
                     let userinfo = userinfo.to_string();
                     issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
                 }
-                Err(failure) => tracing::warn!(%failure, "cannot read the userinfo of a login"),
+                Err(failure) => {
+                    tracing::warn!(%failure, "cannot read the userinfo of a login");
+                    userinfo_failure = Some(failure);
+                }
             }
         }
 
-        Ok(LoggedIn { identity, token: id_token })
+        Ok(LoggedIn { identity, token: id_token, userinfo_failure })
     }
 
     /// Sends the token request (RFC 6749, section 4.1.3).
@@ -370,7 +403,7 @@ impl OidcProvider {
                 Ok(ErrorResponse { error: code }) => {
                     LoginError::ErrorCode { provider, status, code }
                 }
-                Err(_) => LoginError::Refused(provider, status.to_string()),
+                Err(_) => LoginError::Status(provider, status),
             });
         }
         Ok(json)
@@ -490,15 +523,17 @@ mod tests {
     }
 
     #[test]
-    fn rejected_secret_is_recognised_by_the_code_of_the_provider() {
-        let error = |code: &str| LoginError::ErrorCode {
+    fn rejected_secret_is_recognised_by_its_status_or_its_code() {
+        let error = |status, code: &str| LoginError::ErrorCode {
             provider: "corp".to_owned(),
-            status: StatusCode::UNAUTHORIZED,
+            status,
             code: code.to_owned(),
         };
-        let rejected = error("invalid_client");
+        let rejected = error(StatusCode::UNAUTHORIZED, "unauthorized_client");
         assert!(rejected.is_invalid_client());
-        assert_eq!(rejected.to_string(), "corp answered 401 Unauthorized: invalid_client");
-        assert!(!error("invalid_grant").is_invalid_client());
+        assert_eq!(rejected.to_string(), "corp answered 401 Unauthorized: unauthorized_client");
+        assert!(LoginError::Status(String::new(), StatusCode::UNAUTHORIZED).is_invalid_client());
+        assert!(error(StatusCode::BAD_REQUEST, "invalid_client").is_invalid_client());
+        assert!(!error(StatusCode::BAD_REQUEST, "invalid_grant").is_invalid_client());
     }
 }

@@ -15,10 +15,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::Deserialize;
 
-use super::{
-    login::LoginMethod,
-    session::{key_hash, new_key},
-};
+use super::session::{key_hash, new_key};
 use crate::{
     Inbox,
     form::{Query, Trimmed},
@@ -67,7 +64,7 @@ pub(crate) async fn open(
     headers: HeaderMap,
     Query { query, .. }: Query<LinkQuery>,
 ) -> Result<Response, Problem> {
-    let LoginMethod::OneTimeLink(link) = &inbox.login else {
+    let Some(link) = inbox.one_time_link() else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "Page not found", ""));
     };
     if !link.take(&query.key) {

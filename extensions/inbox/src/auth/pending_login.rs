@@ -4,6 +4,7 @@
 use axum::http::HeaderMap;
 use jiff::Timestamp;
 
+use super::links::{login_again_path, renew_login_path};
 use crate::Inbox;
 
 /// The name prefix of the cookies for pending logins. Each login has its own cookie, so that people
@@ -14,6 +15,9 @@ const LOGIN_COOKIE_PREFIX: &str = "login-";
 const MAX_LOGIN_COOKIE_BYTES: usize = 6_000;
 
 const LOGIN_TIMEOUT_SECS: u64 = 600;
+
+/// Ends the state of a login that is meant to confirm a decision.
+pub(super) const CONFIRMATION_SUFFIX: &str = "-confirm";
 
 /// A login in progress, stored in the browser's cookie.
 pub(super) struct PendingLogin<'a> {
@@ -37,6 +41,19 @@ impl<'a> PendingLogin<'a> {
     pub(super) fn decoded_next(&self) -> String {
         let decoded = form_urlencoded::parse(self.next.as_bytes()).next();
         decoded.map(|(next, _)| next.into_owned()).unwrap_or_default()
+    }
+
+    pub(super) fn is_confirmation(&self) -> bool {
+        self.state.ends_with(CONFIRMATION_SUFFIX)
+    }
+
+    /// The path that starts the same login again.
+    pub(super) fn retry_path(&self) -> String {
+        match self.terminal() {
+            Some((port, challenge)) => format!("/terminal?port={port}&challenge={challenge}"),
+            None if self.is_confirmation() => login_again_path(&self.decoded_next()),
+            None => renew_login_path(&self.decoded_next()),
+        }
     }
 
     /// The port and the challenge, if a terminal has started the login.
@@ -76,7 +93,7 @@ impl Inbox {
     }
 
     /// Deletes the cookies of the oldest logins, until the rest fit into `bytes`.
-    fn evict_old_logins(&self, headers: &HeaderMap, mut bytes: usize) -> Vec<String> {
+    pub(super) fn evict_old_logins(&self, headers: &HeaderMap, mut bytes: usize) -> Vec<String> {
         let mut logins = self.cookies(headers, LOGIN_COOKIE_PREFIX);
         logins.sort_by_key(|(_, login)| {
             std::cmp::Reverse(PendingLogin::parse(login).map(|one| one.time))

@@ -1,17 +1,21 @@
 //! The pages for a visitor who cannot be admitted.
 
-use approval_api::names::Principal;
-use approval_service::{extension::StoreError, proto::grpc_status};
+use approval_api::escape::Visible;
+use approval_service::{
+    extension::{StoreError, auth::Caller},
+    proto::grpc_status,
+};
 use axum::{
     http::{Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 
-use super::{
-    login::{login_again_path, login_path},
-    request_checks::is_navigation,
+use super::links::{login_again_path, login_path};
+use crate::{
+    Inbox,
+    form::{RawFields, SIGNED_IN_FIELD},
+    view::layout::{Layout, Problem, display_name},
 };
-use crate::view::layout::Problem;
 
 /// The error page for a database failure.
 pub(crate) fn database_problem(failure: StoreError) -> Problem {
@@ -24,26 +28,56 @@ pub(crate) fn database_response(failure: StoreError) -> Response {
     database_problem(failure).into_response()
 }
 
-/// The error page for a user without a role.
-pub(crate) fn no_role(principal: &Principal, missing_groups_reason: Option<&str>) -> Problem {
-    let explanation =
-        missing_groups_reason.map(|why| format!(" Your sign-in has no groups: {why}."));
-    let text = format!(
-        "You are signed in as {principal}, and the policy gives this name no role.{} Ask your administrator for one.",
-        explanation.unwrap_or_default()
-    );
-    let next = ("Sign in with another account", login_again_path("/"));
-    Problem { next, ..Problem::new(StatusCode::FORBIDDEN, "You don't have access", text) }
+impl Inbox {
+    /// The error page for a user without a role, who wanted the page `back`.
+    pub(crate) fn no_role(&self, caller: &Caller, back: &str) -> Problem {
+        let mut text = format!(
+            "You are signed in as {}, and the policy gives this name no role.",
+            caller.principal()
+        );
+        if let Some(alias) = caller.alias() {
+            text += &format!(" Your alias is {}.", Visible(alias.as_str()));
+        }
+        if let Some(why) = caller.missing_groups_reason() {
+            text += &format!(" Your sign-in has no groups: {why}.");
+        } else if let Some(groups) = grpc_status::groups_without_role(caller) {
+            text += &format!(" Your groups are {groups}.");
+        }
+        text += " Ask your administrator for a role.";
+
+        Problem {
+            layout: Box::new(Layout::without_links("You don't have access", caller)),
+            status: StatusCode::FORBIDDEN,
+            text,
+            next: ("Sign in with another account", login_again_path(back)),
+            alternative: self.group_update_link(back),
+        }
+    }
+}
+
+/// Refuses a form unless its page showed the name of the person who is signed in now. Tabs share
+/// one cookie, so somebody else may have signed in since.
+pub(crate) fn check_shown_name(form: &RawFields, caller: &Caller) -> Result<(), Problem> {
+    let name = Visible(display_name(caller));
+    let text = match &form.values(SIGNED_IN_FIELD)[..] {
+        [shown] if shown == caller.principal().as_str() => return Ok(()),
+        [shown] => format!(
+            "Nothing was changed. This form was opened as {}, but this browser is now signed in \
+             as {name}.",
+            Visible(shown)
+        ),
+        _ => format!(
+            "Nothing was changed, because this form does not say who opened it. You are signed \
+             in as {name}."
+        ),
+    };
+    let layout = Box::new(Layout::without_links("Check who is signed in", caller));
+    Err(Problem { layout, ..Problem::new(StatusCode::UNAUTHORIZED, "", text) })
 }
 
 /// Pages redirect to the login and back. Forms that change something, and scripts, get an error.
 pub(crate) fn sign_in_first(parts: &Parts) -> Response {
-    // For a form, `resubmit` knows the page.
-    let back = match parts.method {
-        Method::GET => parts.uri.path_and_query().map(|path| path.as_str()),
-        _ => None,
-    };
-    let login = login_path(back.unwrap_or("/"));
+    let login = login_path(return_path(parts));
 
     if parts.method == Method::GET && is_navigation(parts) {
         // Not a redirect, because the content security policy blocks redirects to another site
@@ -58,4 +92,18 @@ pub(crate) fn sign_in_first(parts: &Parts) -> Response {
     let next = ("Sign in", login);
     Problem { next, ..Problem::new(StatusCode::UNAUTHORIZED, "Sign in again", text) }
         .into_response()
+}
+
+/// The page to return to after a login. For a form, `resubmit` knows a better one.
+pub(super) fn return_path(parts: &Parts) -> &str {
+    match parts.uri.path_and_query() {
+        Some(path) if parts.method == Method::GET => path.as_str(),
+        Some(_) | None => "/",
+    }
+}
+
+/// Whether a person follows a link or sends a form, according to the browser's Fetch Metadata
+/// headers.
+pub(crate) fn is_navigation(parts: &Parts) -> bool {
+    parts.headers.get("sec-fetch-mode").is_none_or(|mode| mode == "navigate")
 }

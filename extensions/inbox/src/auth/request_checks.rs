@@ -7,7 +7,7 @@ use approval_service::urls::PublicUrl;
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -68,12 +68,6 @@ pub(crate) fn with_security_checks(
             response
         }),
     )
-}
-
-/// Whether a person follows a link or sends a form, according to the browser's Fetch Metadata
-/// headers.
-pub(crate) fn is_navigation(parts: &Parts) -> bool {
-    parts.headers.get("sec-fetch-mode").is_none_or(|mode| mode == "navigate")
 }
 
 /// The accepted values of `Host`.

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::problems::{database_problem, no_role};
+use super::problems::database_problem;
 use crate::{
     Inbox,
     view::layout::{Problem, redirect_with_cookies},
@@ -102,10 +102,12 @@ impl Inbox {
         } = identity;
 
         // Even without a role, they may be allowed to see an approval's page.
-        let lacks_role = caller.is_ok_and(|caller| !caller.has_any_role());
-        if lacks_role && !next.starts_with("/approvals/") {
+        if let Ok(caller) = &caller
+            && !caller.has_any_role()
+            && !next.starts_with("/approvals/")
+        {
             tracing::info!(%principal, groups = groups.len(), no_groups = missing_groups_reason, "no role on the inbox page");
-            return Err(no_role(&principal, missing_groups_reason.as_deref()));
+            return Err(self.no_role(caller, next));
         }
 
         let key = new_key();

@@ -12,7 +12,10 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{login::login_problem, oidc::OidcProvider, pending_login::TERMINAL_PREFIX};
+use super::{
+    oidc::{LoginError, OidcProvider},
+    pending_login::TERMINAL_PREFIX,
+};
 use crate::{
     Inbox,
     form::{Posted, Query, Trimmed},
@@ -64,8 +67,8 @@ pub(super) async fn page(
     code: &str,
     port: &str,
     challenge: &str,
-) -> Result<Response, Problem> {
-    let code = provider.sign_code(code).await.map_err(login_problem)?;
+) -> Result<Response, LoginError> {
+    let code = provider.sign_code(code).await?;
     let code: String = form_urlencoded::byte_serialize(code.as_bytes()).collect();
     let link = format!("http://127.0.0.1:{port}/?code={code}");
     let page = TerminalPage {

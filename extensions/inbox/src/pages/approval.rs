@@ -19,15 +19,16 @@ use crate::{
     Inbox,
     auth::{
         current_user::{CurrentUser, SignedIn},
-        login::login_again_path,
-        problems::no_role,
+        links::login_again_path,
     },
     view::{
         approval::card::Card,
-        controls::{buttons::Buttons, decision::DecisionControls},
+        controls::{
+            buttons::Buttons, change::ApprovalChange, decision::DecisionControls, draft::Draft,
+        },
         layout::{Layout, Problem, render},
         list::queue::{ListRow, Queue},
-        request::details::OperationDetails,
+        request::details::{FullRequest, OperationDetails},
     },
 };
 
@@ -42,8 +43,8 @@ struct ApprovalPage {
     details: OperationDetails,
     /// Why the last decision was not recorded. `None` if it was, or if there was none.
     notice: Option<String>,
-    /// What the person typed before.
-    reason: String,
+    /// What the person typed, if the page no longer has a field for it.
+    unsent: Option<Draft>,
     controls: DecisionControls,
     /// The link that logs the person in again for this decision.
     login: String,
@@ -78,11 +79,11 @@ pub(crate) async fn page(
     let state = inbox.state_for_beneficiary(&user, id).await;
     match state.map_err(|error| user.problem(&error))? {
         Some((title, state)) => {
-            let layout = Layout::without_links(title, user.name());
+            let layout = Layout::without_links(title, &user.caller);
             Ok(render(StatusCode::OK, &BeneficiaryPage { layout, state }))
         }
         None if user.caller.has_any_role() => response,
-        None => Err(no_role(user.caller.principal(), None)),
+        None => Err(inbox.no_role(&user.caller, &page_of(&user.namespace, &[id]))),
     }
 }
 
@@ -100,7 +101,7 @@ pub(super) async fn render_page(
     let card = &request.card;
     let status = if refused.is_some() { StatusCode::CONFLICT } else { StatusCode::OK };
     let notice = refused.as_ref().map(|form| form.notice.clone());
-    let reason = refused.map(|form| form.reason).unwrap_or_default();
+    let (draft, unsent) = refused.unwrap_or_default().draft.place(&text_fields(&request));
     let receipt = if request.has_receipt && !card.is_pending {
         Some(link(&format!("/approvals/{id}/receipt"), namespace, &[]))
     } else {
@@ -111,7 +112,7 @@ pub(super) async fn render_page(
     let controls = DecisionControls {
         can_only_deny: card.buttons != Buttons::Decide,
         usable: card.is_gated().then(|| request.overview.usable.clone()),
-        typed: reason.clone(),
+        draft,
         ..DecisionControls::default()
     };
     let login = login_again_path(&this);
@@ -129,7 +130,7 @@ pub(super) async fn render_page(
         card,
         details,
         notice,
-        reason,
+        unsent,
         controls,
         login,
         changes,
@@ -137,6 +138,23 @@ pub(super) async fn render_page(
         queue,
     };
     Ok(render(status, &page))
+}
+
+/// The [purposes](Draft::purpose) of the page's text fields.
+fn text_fields(request: &FullRequest) -> Vec<&'static str> {
+    let mut fields = match request.card.buttons {
+        Buttons::Decide => DecisionControls::fields(false).to_vec(),
+        Buttons::Deny(_) => DecisionControls::fields(true).to_vec(),
+        Buttons::Change(change) => vec![change.purpose()],
+        Buttons::Login
+        | Buttons::LoginToDeny(_)
+        | Buttons::LoginToChange(_)
+        | Buttons::Nothing(_) => Vec::new(),
+    };
+    if request.overview.can_revoke_pending {
+        fields.push(ApprovalChange::RevokePending.purpose());
+    }
+    fields
 }
 
 /// Whether the person has just approved, denied or revoked the request, or lifted its denial.

@@ -12,7 +12,7 @@ use crate::{
     Inbox,
     auth::current_user::CurrentUser,
     form::{NamespaceField, Trimmed},
-    view::list::queue::MAX_GROUP_LINES,
+    view::{controls::draft::Draft, list::queue::MAX_GROUP_LINES},
 };
 
 #[derive(Default, Deserialize)]
@@ -39,11 +39,8 @@ pub(crate) struct DecisionForm {
 impl DecisionForm {
     /// The requests that the form decides.
     pub(super) fn selected(&self) -> &[String] {
-        // Without a selection, a group's button reads "Deny all". Approving always needs one.
         match self.button {
-            Some(Button::Deny | Button::AskForChange) if self.approvals.is_empty() => {
-                &self.displayed
-            }
+            Some(Button::DenyAll) => &self.displayed,
             Some(Button::Approve | Button::Deny | Button::AskForChange) | None => &self.approvals,
         }
     }
@@ -54,6 +51,9 @@ impl DecisionForm {
 pub(super) enum Button {
     Approve,
     Deny,
+    /// Denies all that a group's page offered. It is a button of its own, so that an empty
+    /// selection never stands for all.
+    DenyAll,
     /// Denies, but lets the requester ask again at once.
     AskForChange,
 }
@@ -63,6 +63,7 @@ impl Button {
         Ok(match Trimmed::deserialize(field)?.as_str() {
             "approve" => Some(Self::Approve),
             "deny" => Some(Self::Deny),
+            "deny-all" => Some(Self::DenyAll),
             "retry" => Some(Self::AskForChange),
             _ => None,
         })
@@ -72,8 +73,17 @@ impl Button {
     pub(super) fn text_field(self) -> &'static str {
         match self {
             Self::Approve => "note",
-            Self::Deny => "reason",
+            Self::Deny | Self::DenyAll => "reason",
             Self::AskForChange => "question",
+        }
+    }
+
+    /// What the button submits, for a sentence.
+    pub(super) fn noun(self) -> &'static str {
+        match self {
+            Self::Approve => "approval",
+            Self::Deny | Self::DenyAll => "denial",
+            Self::AskForChange => "request for a change",
         }
     }
 }
@@ -101,8 +111,8 @@ impl<'a> SelectedApproval<'a> {
 
 /// The decisions in a form.
 pub(super) struct Decisions {
-    button: Button,
-    pub(super) reason: String,
+    pub(super) button: Button,
+    reason: String,
     pub(super) ids: Vec<Uuid>,
     /// One verdict for each id.
     pub(super) verdicts: Vec<Result<NewVerdict, Error>>,
@@ -114,7 +124,7 @@ impl Decisions {
         let button = form.button?;
         let (decision, text) = match button {
             Button::Approve => (Decision::Approve, &form.note),
-            Button::Deny => (Decision::Deny, &form.reason),
+            Button::Deny | Button::DenyAll => (Decision::Deny, &form.reason),
             Button::AskForChange => (Decision::Deny, &form.question),
         };
         let allow_retry = button == Button::AskForChange;
@@ -138,6 +148,10 @@ impl Decisions {
         Some(Self { button, reason, ids, verdicts })
     }
 
+    pub(super) fn draft(&self) -> Draft {
+        Draft { purpose: self.button.text_field(), text: self.reason.clone() }
+    }
+
     /// What to tell the person if the button needs a reason, and they have typed none.
     pub(super) fn missing_reason_notice(&self) -> Option<&'static str> {
         if !self.reason.is_empty() {
@@ -145,7 +159,7 @@ impl Decisions {
         }
         match self.button {
             Button::Approve => None,
-            Button::Deny => Some("Enter a reason to deny."),
+            Button::Deny | Button::DenyAll => Some("Enter a reason to deny."),
             Button::AskForChange => Some("Enter what should change."),
         }
     }
@@ -202,15 +216,17 @@ mod tests {
             "approval=ID+&decision=approve",
             "displayed=ID+hash&decision=approve",
             "displayed=ID+hash&approval=&decision=deny",
+            "displayed=ID+hash&decision=deny",
+            "displayed=ID+hash&decision=retry",
         ] {
             assert!(parse(form).is_none(), "{form}");
         }
     }
 
     #[test]
-    fn denial_without_a_selection_covers_all_displayed_requests() {
-        let form = "displayed=ID+a&decision=deny&displayed=ID+b";
-        assert_eq!(parse(form).unwrap().ids.len(), 2);
-        assert_eq!(parse(&format!("{form}&approval=ID+a")).unwrap().ids.len(), 1);
+    fn only_its_own_button_denies_all_displayed_requests() {
+        let form = "displayed=ID+a&displayed=ID+b";
+        assert_eq!(parse(&format!("{form}&decision=deny-all")).unwrap().ids.len(), 2);
+        assert_eq!(parse(&format!("{form}&decision=deny&approval=ID+a")).unwrap().ids.len(), 1);
     }
 }

@@ -55,6 +55,7 @@ pub(crate) async fn download(
         let text = "Over HTTP/1.0, an incomplete export would go unnoticed. Ask your operator to \
                     configure the proxy. In nginx, the setting is proxy_http_version 1.1.";
         return Err(Problem {
+            alternative: None,
             layout: Box::new(user.layout("The export needs HTTP/1.1", "")),
             status: StatusCode::HTTP_VERSION_NOT_SUPPORTED,
             text: text.to_owned(),

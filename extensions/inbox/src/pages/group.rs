@@ -11,7 +11,7 @@ use approval_display::{
     groups, notices,
     summary::{Fields, Summary, Value},
 };
-use approval_service::proto::policy::presentation;
+use approval_service::proto::{links::group_page, policy::presentation};
 use askama::Template;
 use axum::{http::StatusCode, response::Response};
 
@@ -24,6 +24,7 @@ use crate::{
         controls::{buttons::Buttons, decision::DecisionControls},
         layout::{Layout, redirect, render},
         list::{
+            flags,
             queue::{Group, MAX_GROUP_LINES, heading_html},
             row::Row,
         },
@@ -38,8 +39,6 @@ const MAX_COMMON_CHARS: usize = 1_000;
 
 /// The maximum number of characters of one request's reasons. A request with more is flagged too.
 const MAX_REASON_CHARS: usize = 300;
-
-const INCOMPLETE_FLAG: &str = "Open to read";
 
 /// The links that the page shares with the inbox.
 pub(super) struct Links {
@@ -56,6 +55,8 @@ struct RequestLine {
     is_long: bool,
     /// The request's reasons, apart from one that all requests share.
     reasons: Option<String>,
+    /// What the group's own flags mean, if no earlier line has said so.
+    explanations: Vec<&'static str>,
 }
 
 #[derive(Template)]
@@ -83,9 +84,8 @@ struct GroupPage {
     routine: usize,
     /// How many requests are not displayed.
     omitted: usize,
-    /// Whether the person followed "Select all" without JavaScript.
-    selects_all: bool,
-    selects_anyway: bool,
+    /// The link to the whole group, if a search or a filter hides some of it.
+    unfiltered: Option<String>,
     /// Whether decisions need a fresh sign-in, which only counts for the review page.
     must_log_in: bool,
     needs_passkey: bool,
@@ -125,6 +125,8 @@ pub(super) async fn render_page(
 
     let heading = heading_html(&groups::heading(&rows[0].card.summary, rows.len(), text::name));
     let title = groups::heading(&rows[0].card.summary, rows.len(), exact);
+    let whole_group = group_page(&rows[0].card.summary, &user.namespace);
+    let unfiltered = if query.narrowing_fields().is_empty() { None } else { Some(whole_group) };
     let omitted = omitted + rows.len().saturating_sub(MAX_GROUP_LINES);
     rows.truncate(MAX_GROUP_LINES);
     let earlier = read_earlier(inbox, user, &rows).await?;
@@ -157,6 +159,7 @@ pub(super) async fn render_page(
         .map(|row| RequestLine::new(row, &common, reason.as_deref(), &in_title, &ambiguous, &rule));
     let mut lines: Vec<RequestLine> = lines.collect();
     lines.sort_by_key(|line| (!line.row.card.buttons.is_mine(), !line.row.is_flagged()));
+    explain_flags(&mut lines);
 
     let decidable: Vec<&Row> =
         lines.iter().map(|line| &line.row).filter(|row| row.card.buttons.is_mine()).collect();
@@ -170,8 +173,7 @@ pub(super) async fn render_page(
         decidable: decidable.len(),
         unflagged: decidable.iter().filter(|row| !row.is_flagged()).count(),
         routine: decidable.iter().filter(|row| row.is_routine()).count(),
-        selects_all: query.selects_all(),
-        selects_anyway: query.selects_anyway(),
+        unfiltered,
         must_log_in: needs_confirmation && !user.has_passkey(),
         needs_passkey: needs_confirmation && user.has_passkey(),
         controls: DecisionControls {
@@ -190,6 +192,16 @@ pub(super) async fn render_page(
         omitted,
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// Explains each flag that has no notice, at the first line that has it.
+fn explain_flags(lines: &mut [RequestLine]) {
+    for (flag, explanation) in flags::GROUP_FLAGS {
+        if let Some(line) = lines.iter_mut().find(|line| line.row.flags.iter().any(|it| it == flag))
+        {
+            line.explanations.push(explanation);
+        }
+    }
 }
 
 /// The group's notices about other operations, with the titles of the requests that they quote.
@@ -257,7 +269,7 @@ impl RequestLine {
         // Only a request's own page checks that its diff starts from the last approved state.
         let has_diff = !rule.diff.is_empty();
         if is_long || has_cut_amount || cut.is_some() || has_diff {
-            row.flags.push(INCOMPLETE_FLAG.to_owned());
+            row.flags.push(flags::INCOMPLETE.to_owned());
         }
 
         let reasons = text::non_empty(reasons);
@@ -266,7 +278,7 @@ impl RequestLine {
         let workspace =
             (!names_workspace).then(|| ("in".to_owned(), exact(&row.card.summary.workspace_id)));
         let fields = workspace.into_iter().chain(fields).chain(missing).collect();
-        Self { fields, is_long, reasons, row }
+        Self { fields, is_long, reasons, row, explanations: Vec::new() }
     }
 
     /// The title and what sets the request apart, because a screen reader reads only this label.

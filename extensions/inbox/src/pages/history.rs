@@ -1,10 +1,10 @@
 //! The history: who decided what, when and why.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-use approval_api::names::{Action, Namespace};
+use approval_api::names::Action;
 use approval_core::{
-    approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period},
+    approval::{ApprovalView, State as ApprovalState, budget::BudgetUseEvent, period::Period},
     error::Error,
 };
 use approval_display::record::retention_warning;
@@ -81,8 +81,6 @@ pub(super) fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
 struct HistoryPage {
     layout: Layout,
     namespace: String,
-    /// Whether the person can choose a namespace.
-    has_namespaces: bool,
     words: String,
     /// Whether a filter other than the words is set.
     has_filters: bool,
@@ -118,10 +116,17 @@ pub(crate) struct Filters {
 }
 
 impl Filters {
-    /// The filters that a query sets.
-    pub(crate) fn new(query: &ListQuery, policy: &Policy) -> Self {
+    /// The filters that a query sets. The `listed` approvals can have actions that the policy does
+    /// not name.
+    pub(crate) fn new(query: &ListQuery, policy: &Policy, listed: &[ApprovalView]) -> Self {
+        let mut actions: BTreeSet<&str> = policy.actions().keys().map(Action::as_str).collect();
+        actions.extend(listed.iter().map(|one| one.request.operation.action.as_str()));
+        if !query.action.is_empty() {
+            actions.insert(query.action.as_str());
+        }
+
         Self {
-            actions: choices(&query.action, policy.actions().keys().map(Action::as_str)),
+            actions: choices(&query.action, actions.into_iter()),
             workspace: query.workspace.as_str().to_owned(),
             person: query.person.to_string(),
             since: query.since.to_string(),
@@ -173,13 +178,12 @@ async fn render_page(
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
-        has_namespaces: user.caller.has_role_outside(&Namespace::default_namespace()),
         words: words.to_owned(),
         has_filters: !fields.is_empty(),
         export_link: link("/history.csv", &user.namespace, &fields),
         retention_warning: deleted_until.map(convert::timestamp).map(retention_warning),
         states: choices(&query.state, states),
-        filters: Filters::new(query, user.caller.policy()),
+        filters: Filters::new(query, user.caller.policy(), &found.approvals),
         searched: if rows.len() < PAGE_SIZE { found.rest.and_then(time_of) } else { None },
         days: by_day(rows),
         older,

@@ -39,8 +39,6 @@ pub(crate) struct ListQuery {
     /// The requester's principal. Only the pending list uses it.
     requester: Trimmed,
     on_behalf_of: Trimmed,
-    /// The requests to preselect on a group's page: `all` or `anyway`.
-    select: Trimmed,
 }
 
 impl ListQuery {
@@ -107,14 +105,12 @@ impl ListQuery {
         !self.action.is_empty() && !self.requester.is_empty()
     }
 
-    /// Whether the person followed "Select all" without JavaScript.
-    pub(super) fn selects_all(&self) -> bool {
-        self.select.as_str() == "all"
-    }
-
-    /// Whether the person followed "Select anyway" without JavaScript.
-    pub(super) fn selects_anyway(&self) -> bool {
-        self.select.as_str() == "anyway"
+    /// The non-empty fields that can hide some of a group's requests.
+    pub(super) fn narrowing_fields(&self) -> Vec<(&str, &str)> {
+        let mut fields = vec![("words", self.words.as_str()), ("before", self.before.as_str())];
+        fields.extend(self.common_fields());
+        fields.retain(|(name, value)| *name != "action" && !value.is_empty());
+        fields
     }
 
     /// The non-empty fields that the history's links keep.

@@ -1,5 +1,7 @@
 //! The handlers of pages and forms. Their HTML is in `templates/`.
 
+use crate::view::controls::draft::Draft;
+
 pub(super) mod approval;
 mod choose_workspace;
 pub(super) mod decide;
@@ -9,6 +11,7 @@ mod group;
 pub(super) mod history;
 pub(super) mod insights;
 mod list_query;
+mod outcomes;
 pub(super) mod passkeys;
 pub(super) mod pending_list;
 pub(super) mod receipt_download;
@@ -22,6 +25,5 @@ pub(super) mod stop;
 struct RefusedForm {
     /// Why it was refused.
     notice: String,
-    /// What the person had typed.
-    reason: String,
+    draft: Draft,
 }

@@ -30,7 +30,7 @@ use crate::{
     Inbox,
     auth::{
         current_user::CurrentUser,
-        login::{local_path, login_again_path},
+        links::{local_path, login_again_path},
         passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation},
         problems::database_problem,
     },
@@ -133,13 +133,38 @@ pub(crate) async fn list(
 /// previews.
 pub(crate) async fn invitation(
     State(inbox): State<Arc<Inbox>>,
+    headers: HeaderMap,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     enabled(&inbox)?;
+    if let Some(page) = own_passkey_page(&inbox, &headers, &id).await? {
+        return Ok(page);
+    }
+
     let invitation = open_invitation(&inbox.logins, &id).await.map_err(not_registered)?;
     let layout = Layout::signed_out("Create your passkey");
     let page = InvitationPage { layout, id: &id, name: invitation.principal.subject() };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// The page for somebody who returns to the invitation with whose passkey they are signed in.
+/// Anybody else is warned that it was used.
+async fn own_passkey_page(
+    inbox: &Inbox,
+    headers: &HeaderMap,
+    invitation: &str,
+) -> Result<Option<Response>, Problem> {
+    let (Some(key), Ok(id)) = (inbox.session_key(headers), Uuid::try_parse(invitation)) else {
+        return Ok(None);
+    };
+    let session = inbox.session(&key, false).await.map_err(database_problem)?;
+    if session.is_none_or(|(session, _)| session.passkey != Some(id)) {
+        return Ok(None);
+    }
+
+    let text = "You have created it with this invitation, and are signed in with it.";
+    let page = Problem::new(StatusCode::OK, "Your passkey is ready", text);
+    Ok(Some(Problem { next: ("Go to inbox", "/".to_owned()), ..page }.into_response()))
 }
 
 pub(crate) async fn registration_challenge(
@@ -159,6 +184,9 @@ pub(crate) async fn register(
     Posted { form, .. }: Posted<RegistrationForm>,
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
+    if let Some(page) = own_passkey_page(&inbox, &headers, &form.invitation).await? {
+        return Ok(page);
+    }
     let invitation = check_invitation(&inbox, &form).await?;
 
     let name = passkey_name(&form.name);

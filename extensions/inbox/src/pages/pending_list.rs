@@ -20,7 +20,10 @@ use crate::{
     lookup::MAX_OTHER_NAMESPACES,
     view::{
         layout::{Layout, Problem, redirect, render},
-        list::queue::{self, ListRow},
+        list::{
+            queue::{self, ListRow},
+            row::Row,
+        },
     },
 };
 
@@ -95,10 +98,16 @@ async fn render_page(
         Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
             return Ok(redirect(&other_namespaces[0].1));
         }
+        Err(Error::RoleMissing) => {
+            let home = user.home_namespace().filter(|home| home != namespace);
+            return Ok(redirect(&link("/", &home.ok_or(Error::RoleMissing)?, &[])));
+        }
         Err(error) => return Err(error),
     };
     let changes = link("/changes", namespace, &[("after", &found.cursor)]);
-    let rows = inbox.pending_rows(user, found.approvals).await?;
+    let filters = Filters::new(query, policy, &found.approvals);
+    let mut rows = inbox.pending_rows(user, found.approvals).await?;
+    keep_search(&mut rows, query);
     let (mine, others): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.card.buttons.is_mine());
 
@@ -130,7 +139,7 @@ async fn render_page(
     let page = PendingListPage {
         layout: user.layout(title, "/"),
         words: query.words.to_string(),
-        filters: Filters::new(query, policy),
+        filters,
         is_filtered,
         has_filters: fields.iter().any(|(name, _)| *name != "words"),
         current_url,
@@ -143,4 +152,13 @@ async fn render_page(
         changes,
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// Makes a group's link open only the requests that its row has counted.
+fn keep_search(rows: &mut [Row], query: &ListQuery) {
+    for row in rows {
+        row.group_link = form_urlencoded::Serializer::for_suffix(row.group_link.clone(), 0)
+            .extend_pairs(query.narrowing_fields())
+            .finish();
+    }
 }

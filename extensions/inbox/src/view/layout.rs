@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use approval_api::{names::Namespace, proto};
+use approval_api::{
+    names::{Alias, Namespace},
+    proto,
+};
 use approval_display as display;
-use approval_service::proto::links::link;
+use approval_service::{extension::auth::Caller, proto::links::link};
 use askama::{Template, filters::HtmlSafeOutput};
 use axum::{
     http::{StatusCode, header},
@@ -69,14 +72,21 @@ impl Layout {
     }
 
     /// The header for a signed-in user who may not see any list.
-    pub(crate) fn without_links(title: String, who: &str) -> Self {
-        Self { title, who: who.to_owned(), ..Self::default() }
+    pub(crate) fn without_links(title: impl Into<String>, caller: &Caller) -> Self {
+        let who = display_name(caller).to_owned();
+        let principal = caller.principal().to_string();
+        Self { title: title.into(), who, principal, ..Self::default() }
     }
 
     /// The header for a signed-out visitor.
     pub(crate) fn signed_out(title: impl Into<String>) -> Self {
         Self { title: title.into(), ..Self::default() }
     }
+}
+
+/// The name to display for a signed-in person.
+pub(crate) fn display_name(caller: &Caller) -> &str {
+    caller.alias().map_or_else(|| caller.principal().subject(), Alias::as_str)
 }
 
 /// A time in a page. Without scripts it is in UTC, and with them in the reader's time zone.
@@ -119,23 +129,32 @@ pub(crate) struct Problem {
     pub(crate) text: String,
     /// The next step: a label and a link.
     pub(crate) next: (&'static str, String),
+    /// Another step that may help.
+    pub(crate) alternative: Option<(&'static str, String)>,
 }
 
 impl Problem {
     /// An error page for a signed-out visitor.
     pub(crate) fn new(status: StatusCode, title: &str, text: impl Into<String>) -> Self {
         let next = ("Sign in", "/login".to_owned());
-        Self { layout: Box::new(Layout::signed_out(title)), status, text: text.into(), next }
+        let layout = Box::new(Layout::signed_out(title));
+        Self { layout, status, text: text.into(), next, alternative: None }
+    }
+
+    /// The response for a posted form, which is shown again below the error.
+    pub(crate) fn with_form(self) -> Response {
+        let mut response = render(self.status, &self);
+        response.extensions_mut().insert(Retry(Arc::new(self)));
+        response
     }
 }
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let mut response = render(self.status, &self);
-        if [StatusCode::SERVICE_UNAVAILABLE, StatusCode::UNAUTHORIZED].contains(&self.status) {
-            response.extensions_mut().insert(Retry(Arc::new(self)));
+        match self.status {
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::UNAUTHORIZED => self.with_form(),
+            status => render(status, &self),
         }
-        response
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn plain(sentence: &str) -> String {
 }
 
 /// Isolates an already escaped string for a [`sentence`].
-pub(super) fn isolated(text: &str) -> String {
+pub(crate) fn isolated(text: &str) -> String {
     match text {
         "" => String::new(),
         text => format!("{ISOLATE_START}{text}{ISOLATE_END}"),

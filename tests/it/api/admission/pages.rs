@@ -130,7 +130,7 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
 
 /// The fields of a form that denies all of these new requests.
 async fn denial_of(fixture: &Fixture, workspaces: &[&str]) -> String {
-    let mut form = "decision=deny&reason=no".to_owned();
+    let mut form = "decision=deny-all&reason=no".to_owned();
     for workspace in workspaces {
         let held = fixture.backend.require(workspace, "delete_workspace").await.approval.unwrap();
         form += &format!("&displayed={}+{}", held.id, held.request_hash);

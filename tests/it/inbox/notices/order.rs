@@ -14,7 +14,7 @@ use crate::{
     inbox::{
         OidcInbox,
         parameters::show,
-        reading::{Reader, check},
+        reading::{Reader, check, routine_ids},
     },
     program::Person,
     samples::series::{execute, held},
@@ -103,13 +103,11 @@ async fn notice_about_another_operation_is_said_once_and_moves_no_row() {
         };
 
         let path = group_path(kind, "delete");
-        let group = alice.read(&format!("{path}&select=all")).await;
-        assert_eq!(group.matches(" checked>").count(), routine, "{group}");
+        let group = alice.read(&path).await;
+        assert_eq!(routine_ids(&group).len(), routine, "{group}");
         assert_eq!(group.matches("is-flagged").count(), 1, "{group}");
+        check(&group, &["billing-prod", words, "Select 18 anyway"], &[]);
         check(&group, &[quote, "Select 18 anyway"], &[]);
-        let anyway = alice.read(&format!("{path}&select=anyway")).await;
-        assert_eq!(anyway.matches(" checked>").count(), 18, "{anyway}");
-        assert_in_order(&anyway, &["billing-prod", words, " checked>"]);
 
         let inbox = alice.read(&format!("/?workspace={}", workspace(kind))).await;
         check(&inbox, &["billing-prod"], &["preview-"]);
@@ -169,7 +167,7 @@ async fn denial_in_a_group_leaves_the_odd_request_first_and_the_rest_selectable(
     scenes::run_variant(&site.database, &alice, &ids[0]).await;
     phone.open(&site.url(&path)).await;
     phone.see("A variant ran").await;
-    phone.press("link", "Select all 17").await;
+    phone.press("button", "Select all 17").await;
     assert_eq!(selected(&mut phone).await, 17);
 
     alice.deny(&payments).await;
@@ -183,7 +181,7 @@ async fn denial_in_a_group_leaves_the_odd_request_first_and_the_rest_selectable(
     phone.picture("group-after-denial").await;
     phone.check().await;
 
-    phone.press("link", "Select 18 anyway").await;
+    phone.press("button", "Select 18 anyway").await;
     assert_eq!(selected(&mut phone).await, 18);
     phone.run("await page.getByRole('button', { name: 'Approve' }).press('Enter')").await;
     phone.see("18 of 18 decisions recorded").await;

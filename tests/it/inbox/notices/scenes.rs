@@ -17,6 +17,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, request_with},
     inbox::APPROVERS,
+    requests::for_person,
     samples::series::{execute, held},
     server::{ServerBuilder, policy_text},
     service,
@@ -199,7 +200,9 @@ async fn end_earlier_request(kind: NoticeKind, backend: &Caller, alice: &Caller)
             alice.ask_for_change(&held(backend, same).await, REASON).await.id
         }
         NoticeKind::ActionChangeRequested => {
-            alice.ask_for_change(&held(backend, sibling).await, REASON).await.id
+            // The same requester's request would be compared with it instead.
+            let sibling = held(backend, for_person("lee", sibling)).await;
+            alice.ask_for_change(&sibling, REASON).await.id
         }
         NoticeKind::RevokedBefore => {
             alice.revoke(&held(backend, same).await, REASON).await.unwrap().id

@@ -175,3 +175,29 @@ async fn one_prompt_denies_a_group() {
     phone.see("3 of 3 decisions recorded").await;
     assert_eq!(site.count("used_challenges").await, 1);
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn denial_after_an_expired_session_is_offered_again_with_its_prompt() {
+    let site = PasskeyInbox::new().await;
+    let mut phone = site.phone_of("maria").await;
+    let id = site.request("w1", "drop_database").await;
+    phone.open(&site.url(&format!("/approvals/{id}"))).await;
+    phone.start_denial("w1 has the only backup").await;
+
+    site.database.execute("DELETE FROM approval_authority.sessions").await;
+    phone.press("button", "Deny").await;
+    phone.see("Try again to deny").await;
+    phone.see("Drop database in w1").await;
+
+    // The authenticator belongs to this tab, so it answers for the tab in which she signs in.
+    let signed = answer(&mut phone, &site.prompt("/login", "", &Vec::new()).await).await;
+    let cookie = site.post("/login", "", &signed).await.cookie.unwrap();
+    let key = cookie.strip_prefix("session=").unwrap();
+    let cookie = json!({ "name": "session", "value": key, "url": site.url("/") });
+    phone.run(&format!("await context.addCookies([{cookie}])")).await;
+    phone.run("await page.getByRole('button', { name: 'Try again to deny' }).press('Enter')").await;
+
+    let denied = site.backend.until_state(&id, ApprovalState::Denied).await;
+    assert_eq!(denied.close_reason, "w1 has the only backup");
+}

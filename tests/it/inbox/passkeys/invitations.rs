@@ -193,3 +193,19 @@ async fn new_history_ends_sessions_and_invitations() {
     let listed = String::from_utf8_lossy(&listed);
     assert!(listed.contains("maria") && !listed.contains("noor"), "{listed}");
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn back_after_creating_a_passkey_raises_no_alarm() {
+    let site = PasskeyInbox::new().await;
+    let link = site.invite("maria").await;
+    let mut phone = new_phone().await;
+    phone.register_passkey(&link).await;
+
+    phone.run("await page.goBack()").await;
+    phone.see("Your passkey is ready").await;
+
+    let mut other = site.phone_of("noor").await;
+    other.open(&link).await;
+    other.see("somebody else can sign in with your name").await;
+}

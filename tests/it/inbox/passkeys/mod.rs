@@ -149,8 +149,21 @@ impl PasskeyInbox {
         self.database.count(&format!("SELECT count(*) FROM approval_authority.{rows}")).await
     }
 
+    /// The name that the pages of a session put into their forms.
+    async fn principal_of(&self, cookie: &str) -> Option<String> {
+        let key = cookie.strip_prefix("session=")?;
+        let query = "SELECT principal FROM approval_authority.sessions
+            WHERE key_hash = sha256(convert_to($1, 'UTF8'))";
+        let row = self.database.connect().await.query_opt(query, &[&key]).await.unwrap();
+        row.map(|row| row.get(0))
+    }
+
     async fn post(&self, path: &str, cookie: &str, fields: &Fields) -> Reply {
-        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+        let name = self.principal_of(cookie).await.map(|principal| ("signed_in_as", principal));
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(fields)
+            .extend_pairs(name)
+            .finish();
         let client = reqwest::Client::builder().redirect(Policy::none()).no_proxy().build();
         let request = client.unwrap().post(self.url(path)).body(body);
         let response = request.header(header::COOKIE, cookie).send().await.unwrap();

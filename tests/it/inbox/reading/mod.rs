@@ -26,6 +26,7 @@ pub struct Reader<'a> {
     pub client: Client,
     /// The cookie of the session.
     session: String,
+    principal: String,
 }
 
 /// The value of a header.
@@ -47,14 +48,14 @@ impl<'a> Reader<'a> {
     /// Logs in at the provider, in these groups.
     pub async fn new(site: &'a OidcInbox, name: &str, groups: &[&str]) -> Self {
         let session = cookie(&Self::logs_in(site, name, &json!({ "groups": groups })).await);
-        Self { site, client: client(), session }
+        Self { site, client: client(), session, principal: format!("corp:{name}") }
     }
 
     /// Logs in without a role, which only works on the way to an approval's page.
     pub async fn without_role(site: &'a OidcInbox, name: &str, page: &str) -> Self {
         let login = format!("/login?next={page}");
         let session = cookie(&Self::logs_in_at(site, &login, name, &json!({ "groups": [] })).await);
-        Self { site, client: client(), session }
+        Self { site, client: client(), session, principal: format!("corp:{name}") }
     }
 
     /// Logs in with these claims. The response of the page to which the provider leads back.
@@ -74,9 +75,14 @@ impl<'a> Reader<'a> {
         see(text(&back, &header::LOCATION), &cookie(&started)).await
     }
 
+    /// Sends a request with the session's cookie. A form gets the name that its page would have.
     pub async fn send(&self, request: RequestBuilder) -> (StatusCode, String) {
-        let response = request.header(header::COOKIE, &self.session).send().await;
-        let response = response.unwrap();
+        let mut request = request.header(header::COOKIE, &self.session).build().unwrap();
+        if let Some(body) = request.body_mut() {
+            let form = str::from_utf8(body.as_bytes().unwrap()).unwrap();
+            *body = format!("{form}&signed_in_as={}", self.principal).into();
+        }
+        let response = self.client.execute(request).await.unwrap();
         (response.status(), response.text().await.unwrap())
     }
 
@@ -85,6 +91,12 @@ impl<'a> Reader<'a> {
         assert_eq!(status, StatusCode::OK, "{page}");
         page
     }
+}
+
+/// The ids of the requests that "Select all" ticks on a group's page.
+pub fn routine_ids(page: &str) -> Vec<&str> {
+    let rows = page.split("class=\"is-routine\"").skip(1);
+    rows.filter_map(|row| Some(row.split_once("value=\"")?.1.split_once(' ')?.0)).collect()
 }
 
 /// Checks that a page shows some texts, in this order, and not others.

@@ -38,6 +38,8 @@ pub struct Provider {
     pub forged: Mutex<Value>,
     /// The provider's userinfo response.
     pub userinfo: Mutex<Value>,
+    /// An endpoint's path, and the status and the error code with which it fails once.
+    pub next_failure: Mutex<Option<(&'static str, StatusCode, &'static str)>>,
 }
 
 fn fields(text: &str) -> HashMap<String, String> {
@@ -51,8 +53,14 @@ impl Provider {
         let logins = Mutex::default();
         let forged = Mutex::new(json!({}));
         let claims_sent = Mutex::new(json!({}));
-        let provider =
-            Arc::new(Self { issuer, key: Key::ec(), logins, forged, userinfo: claims_sent });
+        let provider = Arc::new(Self {
+            issuer,
+            key: Key::ec(),
+            logins,
+            forged,
+            userinfo: claims_sent,
+            next_failure: Mutex::default(),
+        });
         let app = Router::new()
             .route("/.well-known/openid-configuration", get(discovery))
             .route("/keys", get(keys))
@@ -62,6 +70,12 @@ impl Provider {
             .with_state(provider.clone());
         tokio::spawn(async move { axum::serve(listener, app).await });
         provider
+    }
+
+    fn take_failure(&self, path: &str) -> Option<Response> {
+        let (_, status, error) =
+            self.next_failure.lock().take_if(|(failing, ..)| *failing == path)?;
+        Some((status, json!({ "error": error }).to_string()).into_response())
     }
 
     /// A token for the API with these claims, as a terminal has one.
@@ -113,6 +127,9 @@ async fn discovery(State(provider): State<Arc<Provider>>) -> String {
 
 /// Returns the user's claims, but only to holders of the access token.
 async fn userinfo(State(provider): State<Arc<Provider>>, headers: HeaderMap) -> Response {
+    if let Some(failure) = provider.take_failure("/userinfo") {
+        return failure;
+    }
     match headers.get(header::AUTHORIZATION) {
         Some(token) if token == "Bearer access" => {
             provider.userinfo.lock().to_string().into_response()
@@ -165,6 +182,9 @@ async fn token(
     headers: HeaderMap,
     body: String,
 ) -> Response {
+    if let Some(failure) = provider.take_failure("/token") {
+        return failure;
+    }
     let refused = |error: &str| {
         (StatusCode::BAD_REQUEST, json!({ "error": error }).to_string()).into_response()
     };

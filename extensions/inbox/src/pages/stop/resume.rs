@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::{link_to_stops, problem, refusal, status};
 use crate::{
     Inbox,
-    auth::{current_user::CurrentUser, login::login_again_path},
+    auth::{current_user::CurrentUser, links::login_again_path},
     form::{NamespaceField, Posted, Query, Trimmed},
     pages::passkeys::{self, PasskeyFields},
     view::{

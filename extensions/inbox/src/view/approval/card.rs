@@ -140,9 +140,11 @@ impl Card {
         notices.filter(|notice| notice.warning && notice.kind() != NoticeKind::DangerousCommand)
     }
 
-    /// The [warnings](Self::warnings) for a row of a group, which says the others only once.
+    /// The notices for a row of a group: its warnings, and whatever explains one of its flags. The
+    /// group says those about other operations only once.
     pub(crate) fn row_warnings(&self) -> impl Iterator<Item = &Notice> {
-        self.warnings().filter(|notice| !is_about_others(notice))
+        let notes = self.summary.notices().iter().filter(|it| !it.warning && !it.label.is_empty());
+        self.warnings().chain(notes).filter(|notice| !is_about_others(notice))
     }
 
     /// The message of every shell rule that matches the request's commands.

@@ -1,6 +1,6 @@
 //! Who can approve a request. It depends on the reader, so only the page has it.
 
-use approval_core::approval::Approval;
+use approval_core::approval::{Approval, people::Actor};
 use approval_display::quorum::any_of;
 use approval_service::rpc::reader::Reader;
 
@@ -17,7 +17,7 @@ pub(crate) fn other_approvers(
     reader_can_approve: bool,
 ) -> Vec<String> {
     let policy = reader.caller().policy();
-    let own_principal = reader.caller().principal();
+    let own = reader.caller().actor();
     let path = reader.path(approval);
     let missing = approval.missing(&reader.people_for(approval));
     if missing.people == missing.of_groups {
@@ -29,7 +29,9 @@ pub(crate) fn other_approvers(
     let (from_placeholders, groups): (Vec<_>, Vec<_>) =
         groups.into_iter().partition(|group| policy.is_placeholder_group(group));
     let groups = groups.iter().map(|group| format!("anyone in {}", text::name(group.subject())));
-    let principals = principals.iter().filter(|principal| **principal != own_principal);
+    let principals = principals.iter().filter(|principal| {
+        !policy.people().are_same_person(&Actor::without_alias(principal), &own)
+    });
     let mut names: Vec<String> =
         principals.map(|principal| text::name(principal.subject())).chain(groups).collect();
 

@@ -17,13 +17,13 @@ use crate::view::text::{self, Html, non_empty, sentence};
 pub(crate) struct RejectedTitles(HashMap<String, Arc<RejectedTitle>>);
 
 /// A rejected request, named as in a row of a list.
-pub(super) struct RejectedTitle {
+pub(crate) struct RejectedTitle {
     /// `Denied`. Without it, the title could pass for that of the request to decide.
-    pub(super) outcome: String,
-    pub(super) plain: String,
-    pub(super) heading: Html,
+    pub(crate) outcome: String,
+    pub(crate) plain: String,
+    pub(crate) heading: Html,
     /// The parameter that tells the request apart from those on the page that have its title.
-    pub(super) difference: Option<Html>,
+    pub(crate) difference: Option<Html>,
 }
 
 /// A rejected request before it is compared with the others.
@@ -62,7 +62,7 @@ impl RejectedTitles {
         Self(titles)
     }
 
-    pub(super) fn get(&self, notice: &Notice) -> Option<Arc<RejectedTitle>> {
+    pub(crate) fn get(&self, notice: &Notice) -> Option<Arc<RejectedTitle>> {
         self.0.get(rejected_id(notice)?).cloned()
     }
 }

@@ -1,6 +1,6 @@
 //! Where a request stands, as the first line below its title says it.
 
-use approval_api::proto::{ApprovalState, CancellationCause, OperationResult};
+use approval_api::proto::{Approval, ApprovalState, CancellationCause, OperationResult};
 use approval_display::{self as display, StatusLine, capitalised};
 use prost_types::Timestamp;
 
@@ -83,6 +83,12 @@ fn result_advice(result: OperationResult) -> &'static str {
     }
 }
 
+/// The state of a pending request that the reader has approved.
+pub(crate) fn own_approval_heading(approval: &Approval) -> String {
+    let (given, needed) = display::quorum::given_and_needed(approval);
+    format!("You approved. Waiting for {} more", needed - given)
+}
+
 /// The heading and the explanation for a pending request.
 fn pending(card: &Card) -> (String, String) {
     if card.is_blocked() {
@@ -98,7 +104,7 @@ fn pending(card: &Card) -> (String, String) {
     let (given, needed) = display::quorum::given_and_needed(&card.summary);
     let missing = needed - given;
     if card.buttons.has_approved() {
-        return (format!("You approved. Waiting for {missing} more"), String::new());
+        return (own_approval_heading(&card.summary), String::new());
     }
 
     let more = if given > 0 { " more" } else { "" };

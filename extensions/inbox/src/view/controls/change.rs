@@ -69,12 +69,30 @@ impl ChangeButton {
         }
     }
 
+    /// The [purpose](super::draft::Draft::purpose) of the text in the button's form.
+    pub(crate) fn purpose(self) -> &'static str {
+        match self {
+            Self::Revoke | Self::Lift | Self::Failed => self.value(),
+            Self::Succeeded => Self::Failed.value(),
+        }
+    }
+
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::Revoke => "Revoke",
             Self::Lift => "Lift denial",
             Self::Failed => "It failed",
             Self::Succeeded => "It succeeded",
+        }
+    }
+
+    /// What the button does, after "to".
+    pub(crate) fn intent(self) -> &'static str {
+        match self {
+            Self::Revoke => "revoke",
+            Self::Lift => "lift the denial",
+            Self::Failed => "record a failure",
+            Self::Succeeded => "record a success",
         }
     }
 
@@ -89,6 +107,10 @@ impl ChangeButton {
 }
 
 impl ApprovalChange {
+    pub(crate) fn purpose(self) -> &'static str {
+        self.form().buttons[0].purpose()
+    }
+
     /// The change that applies to a decided approval, regardless of the caller's roles.
     pub(crate) fn of(approval: &Approval, caller: &Caller, now: Timestamp) -> Option<Self> {
         let is_unknown = approval.status.result == Some(OperationResult::Unknown);

@@ -2,6 +2,8 @@
 
 use askama::Template;
 
+use super::draft::Draft;
+
 /// Belongs in a form that posts to `/decide`, after everything that it decides.
 #[derive(Default, Template)]
 #[template(path = "decision.html", whitespace = "minimize")]
@@ -14,5 +16,20 @@ pub(crate) struct DecisionControls {
     /// How long the approval of a single, gated request can be used.
     pub(crate) usable: Option<String>,
     /// What the person typed before a decision that was not recorded.
-    pub(crate) typed: String,
+    pub(crate) draft: Draft,
+}
+
+impl DecisionControls {
+    /// The names of the text fields.
+    pub(crate) fn fields(can_only_deny: bool) -> &'static [&'static str] {
+        if can_only_deny { &["reason", "question"] } else { &["note", "reason", "question"] }
+    }
+
+    /// ` all 3`, after a button's verb. Empty for a single request.
+    fn extent(&self) -> String {
+        match self.total {
+            Some(count @ 2..) => format!(" all {count}"),
+            Some(_) | None => String::new(),
+        }
+    }
 }

@@ -3,3 +3,4 @@
 pub(crate) mod buttons;
 pub(crate) mod change;
 pub(crate) mod decision;
+pub(crate) mod draft;

@@ -1,5 +1,6 @@
 //! The rows of the inbox, of a group and of the history.
 
 pub(crate) mod budget_use;
+pub(crate) mod flags;
 pub(crate) mod queue;
 pub(crate) mod row;

@@ -171,6 +171,12 @@ impl Queue {
         self.rows.iter().map(|row| row.requests().len()).sum()
     }
 
+    /// Whether the request with this id is unlike the rest of its group.
+    pub(crate) fn is_unusual(&self, id: &str) -> bool {
+        let mut requests = self.rows.iter().flat_map(ListRow::requests);
+        requests.any(|row| row.card.id == id && row.flags.iter().any(|it| it == groups::UNUSUAL))
+    }
+
     /// The request to offer after a decision.
     pub(crate) fn next_request(&self) -> Option<&Row> {
         self.rows.first()?.requests().first()

@@ -22,6 +22,7 @@ use super::{
     approvers::Approvers,
     http_request::{self, HttpRequest, RowSection},
     overview::Overview,
+    sent_back::SentBack,
 };
 use crate::view::{
     approval::{
@@ -55,6 +56,7 @@ pub(crate) struct OperationDetails {
     pub(crate) replaced_words: Option<Vec<String>>,
     pub(crate) highlight_groups: Vec<HighlightGroup>,
     pub(crate) comparison: Option<Comparison>,
+    pub(crate) sent_back: Option<SentBack>,
     /// The hosts whose addresses are links.
     pub(crate) link_hosts: Vec<String>,
     /// The requesters that the person can stop from here, each with the link to its stop page.
@@ -73,12 +75,15 @@ impl OperationDetails {
             .map(|one| screen_lines(&format!("{} {}", one.place, one.text)).max(one.marks.len()))
             .sum();
         let parameters = self.parameters.screen_lines() + self.parameters.additional_marks();
-        parameters + self.comparison_screen_lines() + quoted
+        parameters
+            + comparison_screen_lines(self.comparison.as_ref())
+            + self.sent_back_screen_lines()
+            + quoted
     }
 
-    fn comparison_screen_lines(&self) -> usize {
-        let sections = self.comparison.iter().flat_map(|comparison| &comparison.changes);
-        sections.flat_map(|section| &section.lines).map(|line| line.screen_lines()).sum()
+    fn sent_back_screen_lines(&self) -> usize {
+        let Some(sent_back) = &self.sent_back else { return 0 };
+        screen_lines(&sent_back.question) + comparison_screen_lines(sent_back.comparison.as_ref())
     }
 
     /// Whether the warnings may have left the screen when the reader reaches the buttons.
@@ -87,12 +92,19 @@ impl OperationDetails {
         let texts: usize =
             card.reasons().iter().chain(request_line).map(|text| screen_lines(text)).sum();
         let compared = match &self.comparison {
-            Some(comparison) if !comparison.is_collapsed => self.comparison_screen_lines(),
+            Some(comparison) if !comparison.is_collapsed => {
+                comparison_screen_lines(Some(comparison))
+            }
             Some(_) | None => 0,
         };
         let approvers = 2 * self.approvers.verdicts.len() + self.approvers.open_places.len();
         let quoted: usize = self.earlier.quoted_texts().into_iter().map(screen_lines).sum();
-        texts + quoted + approvers + self.parameters.screen_lines() + compared
+        texts
+            + quoted
+            + approvers
+            + self.parameters.screen_lines()
+            + compared
+            + self.sent_back_screen_lines()
             > MAX_SHORT_PAGE_LINES
     }
 
@@ -114,7 +126,8 @@ impl OperationDetails {
     /// The notices about the request itself, without shell warnings that only repeat the page.
     pub(crate) fn notices<'a>(&self, card: &'a Card) -> Vec<&'a Notice> {
         let mut notices: Vec<&Notice> = card.summary.notices().iter().collect();
-        notices.retain(|notice| notices::heading(notice).is_none());
+        notices
+            .retain(|notice| notices::heading(notice).is_none() && !notices::is_sent_back(notice));
         if self.shows_command_warnings() {
             notices.retain(|notice| notice.kind() != NoticeKind::DangerousCommand);
         }
@@ -130,6 +143,11 @@ impl OperationDetails {
         let is_marked = marks.iter().filter(|mark| **mark).count() >= self.overview.dangerous_lines;
         self.introduction.is_some() && !marks.is_empty() && (is_marked || marks.len() == 1)
     }
+}
+
+fn comparison_screen_lines(comparison: Option<&Comparison>) -> usize {
+    let sections = comparison.into_iter().flat_map(|comparison| &comparison.changes);
+    sections.flat_map(|section| &section.lines).map(|line| line.screen_lines()).sum()
 }
 
 /// Everything that was read for a request's page. See [`OperationDetails`] for the fields.
@@ -180,9 +198,16 @@ impl FullRequest {
             http_request.as_ref().and_then(|request| request_heading(&rule, request))
         };
 
-        let titles = self.rejected_titles(rejected, &layout_rule);
+        let titles = self.rejected_titles(rejected);
         let details = OperationDetails {
             earlier: Earlier::of_request(&self.card, &titles),
+            sent_back: SentBack::new(
+                &self.card,
+                &operation.context,
+                rejected,
+                &titles,
+                &layout_rule,
+            ),
             overview: self.overview,
             breadcrumbs: self.breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
@@ -199,12 +224,13 @@ impl FullRequest {
         (self.card, details)
     }
 
+    pub(crate) fn parameter_summary(&self) -> Summary {
+        let operation = &self.approval.request.operation;
+        Summary::new(&operation.context, &presentation(&self.policy.display_rule(operation)))
+    }
+
     /// The titles of those requests in `rejected` that this request's own notices quote.
-    fn rejected_titles(
-        &self,
-        rejected: &[ApprovalView],
-        rule: &proto::ActionPolicy,
-    ) -> RejectedTitles {
+    fn rejected_titles(&self, rejected: &[ApprovalView]) -> RejectedTitles {
         let summary = &self.card.summary;
         let ids: Vec<&str> = summary.notices().iter().filter_map(notices::rejected_id).collect();
         let quoted: Vec<&ApprovalView> =
@@ -213,7 +239,7 @@ impl FullRequest {
             return RejectedTitles::default();
         }
 
-        let parameters = Summary::new(&self.approval.request.operation.context, rule);
+        let parameters = self.parameter_summary();
         RejectedTitles::new(&quoted, &[(summary, &parameters)], &self.policy)
     }
 

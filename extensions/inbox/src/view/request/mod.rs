@@ -5,3 +5,4 @@ pub(crate) mod details;
 pub(super) mod http_request;
 pub(crate) mod overview;
 pub(crate) mod parameters;
+pub(crate) mod sent_back;

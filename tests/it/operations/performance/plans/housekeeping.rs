@@ -29,6 +29,7 @@ pub const LABELS: &[&str] = &[
     "delete_expired_sessions",
     "begin_session",
     "use_session",
+    "session_keys",
     "end_session",
     "register_passkey",
     "review_passkeys",
@@ -76,6 +77,7 @@ async fn use_session(database: &Database, store: &Store) {
         WHERE principal = 'tokens:alice'";
     database.execute(backdate).await;
     assert!(store.logins().session(&key, true).await.unwrap().is_some());
+    assert!(store.logins().session_keys().await.unwrap().contains(&key));
     store.logins().end_session(&key).await.unwrap();
 }
 

@@ -23,6 +23,36 @@ const args = [
 ];
 const browser = await launcher.launch({ executablePath: chromium, args });
 
+// Playwright disables the back-forward cache, and the headless shell needs a switch for it. The feature lets it keep
+// pages with `no-store`, as Chrome does.
+function launchWithCache() {
+  const cache = [
+    "--enable-bfcache",
+    "--enable-features=CacheControlNoStoreEnterBackForwardCache:level/restore-unless-cookie-change",
+  ];
+  const ignoreDefaultArgs = ["--disable-back-forward-cache"];
+  return launcher.launch({ executablePath: chromium, args: [...args, ...cache], ignoreDefaultArgs });
+}
+
+// Returns a page, its context, and what to close afterwards. Playwright cannot drive a stock Firefox, so that page is
+// Puppeteer's, which uses WebDriver BiDi.
+async function open({ firefox, backForwardCache, ...settings }) {
+  if (firefox) {
+    const own = await require("puppeteer-core").launch({
+      browser: "firefox",
+      executablePath: firefox,
+      timeout: 120_000,
+      extraPrefsFirefox: { "javascript.enabled": settings.javaScriptEnabled ?? true, "network.dns.disabled": true },
+    });
+    return { page: await own.newPage(), context: own.defaultBrowserContext(), owned: own };
+  }
+
+  const own = backForwardCache ? await launchWithCache() : undefined;
+  const context = await (own ?? browser).newContext(settings);
+  context.setDefaultTimeout(60_000);
+  return { page: await context.newPage(), context, owned: own ?? context };
+}
+
 // The rules of WCAG 2.2 that a page breaks.
 async function violations(page) {
   // The page's policy forbids scripts of others, so this one comes through the debugger.
@@ -32,13 +62,11 @@ async function violations(page) {
 }
 
 async function serve(test) {
-  let context, page;
+  let context, page, owned;
   try {
     for await (const line of createInterface({ input: test })) {
       if (!context) {
-        context = await browser.newContext(JSON.parse(line));
-        context.setDefaultTimeout(60_000);
-        page = await context.newPage();
+        ({ page, context, owned } = await open(JSON.parse(line)));
         continue;
       }
       let answer;
@@ -47,10 +75,7 @@ async function serve(test) {
         answer = { result: (await run(page, context, () => violations(page))) ?? null };
       } catch (error) {
         answer = {
-          error: `${error.stack}\n${page.url()}\n${await page
-            .locator("body")
-            .innerText()
-            .catch(() => "")}`,
+          error: `${error.stack}\n${page.url()}\n${await page.evaluate("document.body.innerText").catch(() => "")}`,
         };
       }
       test.write(`${JSON.stringify(answer)}\n`);
@@ -58,7 +83,7 @@ async function serve(test) {
   } finally {
     test.destroy();
     // After the last test, the browser may be closing already.
-    await context?.close().catch(() => {});
+    await owned?.close().catch(() => {});
   }
 }
 

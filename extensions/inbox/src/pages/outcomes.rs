@@ -1,0 +1,242 @@
+//! Says what became of each decision of a form.
+
+use std::collections::HashMap;
+
+use approval_api::{
+    digest::Context,
+    escape::quoted,
+    proto::{self, ApprovalState},
+};
+use approval_core::{approval::State, error::Error};
+use approval_display::{
+    self as display, context::rule_for, difference::differences, summary::Summary,
+    workspace_names::title_with_label,
+};
+use approval_policy::title::workspace_label;
+use approval_service::proto::{convert, grpc_status, links::page_of, policy::presentation};
+use askama::Template;
+use axum::{http::StatusCode, response::Response};
+use uuid::Uuid;
+
+use crate::{
+    Inbox,
+    auth::current_user::CurrentUser,
+    view::{
+        approval::{card::as_of, status::own_approval_heading},
+        controls::draft::Draft,
+        layout::{Layout, render},
+        list::queue::Queue,
+        text,
+    },
+};
+
+/// The maximum total size of the contexts that are compared. Further requests with equal titles
+/// are told apart by their ids.
+const MAX_COMPARED_BYTES: usize = 1024 * 1024;
+
+const MAX_KEPT_CONTEXT_BYTES: usize = 1024;
+
+#[derive(Template)]
+#[template(path = "outcomes.html", whitespace = "minimize")]
+struct OutcomesPage {
+    layout: Layout,
+    /// Unrecorded decisions come first.
+    outcomes: Vec<DecisionOutcome>,
+    /// What the person typed, if some decisions were not recorded.
+    unsent: Option<Draft>,
+    queue: Queue,
+}
+
+/// The result of one of several decisions.
+struct DecisionOutcome {
+    id: Uuid,
+    link: String,
+    /// The request afterwards. `None` if it cannot be read.
+    approval: Option<proto::Approval>,
+    /// What tells it from the others with its title, for a [`text::sentence`].
+    difference: Option<String>,
+    state: String,
+    /// Why it was not recorded. `None` if it was.
+    refusal: Option<String>,
+}
+
+impl DecisionOutcome {
+    fn title(&self) -> String {
+        self.approval.as_ref().map_or_else(|| self.id.to_string(), |one| one.title.clone())
+    }
+
+    fn warning(&self) -> Option<proto::Notice> {
+        display::notices::no_longer_gated(self.approval.as_ref()?)
+    }
+}
+
+/// `results` has one entry for each id.
+pub(super) async fn render_page(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    ids: &[Uuid],
+    results: Vec<Result<proto::Approval, Error>>,
+    draft: Draft,
+) -> Response {
+    user.begin_page(inbox).await;
+
+    let mut outcomes = Vec::new();
+    for (&id, result) in ids.iter().zip(results) {
+        outcomes.push(outcome(inbox, user, id, result).await);
+    }
+    outcomes.sort_by_key(|outcome| outcome.refusal.is_none());
+    name_workspaces(inbox, user, &mut outcomes).await;
+    tell_apart(inbox, user, &mut outcomes).await;
+
+    let recorded = outcomes.iter().filter(|outcome| outcome.refusal.is_none()).count();
+    let layout = user.layout(format!("{recorded} of {} decisions recorded", ids.len()), "");
+    let unsent = if recorded < ids.len() { draft.place(&[]).1 } else { None };
+    let queue = inbox.queue(user).await;
+    render(StatusCode::OK, &OutcomesPage { layout, outcomes, unsent, queue })
+}
+
+async fn outcome(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    id: Uuid,
+    result: Result<proto::Approval, Error>,
+) -> DecisionOutcome {
+    let CurrentUser { caller, namespace, now, .. } = user;
+    let (approval, refusal) = match result {
+        Ok(approval) => (Some(approval), None),
+        Err(error) => {
+            let found = inbox.service.visible(caller, namespace, id).await.ok();
+            let summary = found.map(|one| {
+                let summary = as_of(*now, convert::summary(&one, caller.policy()), &one);
+                let message = convert::with_context(summary.clone(), &one).unwrap_or(summary);
+                without_large_context(message)
+            });
+            (summary, Some(refusal(user, &error)))
+        }
+    };
+
+    let state = match &approval {
+        Some(one) if refusal.is_none() && one.state() == ApprovalState::Pending => {
+            own_approval_heading(one)
+        }
+        Some(one) => display::capitalised(display::state(one, *now).word),
+        None => String::new(),
+    };
+    let link = page_of(namespace, &[id]);
+    DecisionOutcome { id, link, approval, difference: None, state, refusal }
+}
+
+/// The decisions are recorded, so a failure here only leaves the names out.
+async fn name_workspaces(inbox: &Inbox, user: &CurrentUser, outcomes: &mut [DecisionOutcome]) {
+    let approvals = outcomes.iter().filter_map(|outcome| outcome.approval.as_ref());
+    let ids: Vec<&str> = approvals.map(|approval| approval.workspace_id.as_str()).collect();
+    let names = inbox.service.workspace_names(&user.caller, &user.namespace, &ids).await;
+    let names = names.unwrap_or_default();
+
+    for approval in outcomes.iter_mut().filter_map(|outcome| outcome.approval.as_mut()) {
+        let workspace = &approval.workspace_id;
+        let label = workspace_label(workspace, names.get(workspace), quoted);
+        approval.title = title_with_label(approval, &label);
+    }
+}
+
+/// Gives each outcome that shares its title the parameter that a list would show.
+async fn tell_apart(inbox: &Inbox, user: &CurrentUser, outcomes: &mut [DecisionOutcome]) {
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    for outcome in outcomes.iter() {
+        *counts.entry(outcome.title()).or_default() += 1;
+    }
+
+    let mut compared = Vec::new();
+    let mut bytes = 0;
+    for outcome in outcomes.iter_mut().filter(|outcome| counts[&outcome.title()] > 1) {
+        outcome.difference = Some(format!("id {}", display::short_id(&outcome.id.to_string())));
+        if bytes < MAX_COMPARED_BYTES
+            && let Some(parameters) = parameters(inbox, user, outcome).await
+        {
+            bytes += parameters.bytes();
+            compared.push((outcome, parameters));
+        }
+    }
+
+    let requests: Vec<_> = compared
+        .iter()
+        .filter_map(|(outcome, parameters)| Some((outcome.approval.as_ref()?, parameters)))
+        .collect();
+    let texts = differences(&requests, text::isolated);
+    for ((outcome, _), text) in compared.into_iter().zip(texts) {
+        if !text.is_empty() {
+            outcome.difference = Some(text);
+        }
+    }
+}
+
+/// Reads the context again if it was too large to keep.
+async fn parameters(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    outcome: &DecisionOutcome,
+) -> Option<Summary> {
+    let approval = outcome.approval.as_ref()?;
+    let context: Context = match &approval.context {
+        Some(context) => proto::context::context(context).ok()?,
+        None => {
+            let found = inbox.service.visible(&user.caller, &user.namespace, outcome.id).await;
+            found.ok()?.request.operation.context.clone()
+        }
+    };
+
+    let mut actions = user.caller.policy().actions().iter();
+    let action = actions.find(|(name, _)| name.as_str() == approval.action);
+    let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
+    Some(Summary::new(&context, &rule_for(approval, &rule)))
+}
+
+/// No limit counts a form's results, and their page can read a context again.
+pub(super) fn without_large_context(mut approval: proto::Approval) -> proto::Approval {
+    approval.context.take_if(|context| context.as_encoded().len() > MAX_KEPT_CONTEXT_BYTES);
+    approval
+}
+
+/// Why a decision was not recorded, for the person who made it.
+pub(super) fn refusal(user: &CurrentUser, error: &Error) -> String {
+    match error {
+        Error::NotPending(State::Expired) => {
+            "This request has expired. Your decision was not recorded.".to_owned()
+        }
+        Error::NotPending(State::Cancelled) | Error::NotApproved(State::Cancelled) => {
+            "This request was cancelled. Your decision was not recorded.".to_owned()
+        }
+        Error::NotPending(State::Revoked) => {
+            "This request was revoked. Your decision was not recorded.".to_owned()
+        }
+        Error::NotPending(State::Approved) => {
+            "This request was already approved. Your decision was not recorded. To prevent the operation, revoke the approval."
+                .to_owned()
+        }
+        Error::NotPending(State::Consumed) | Error::NotApproved(State::Consumed) => {
+            "The operation has already started. Your decision was not recorded.".to_owned()
+        }
+        Error::NotPending(_) | Error::NotApproved(_) => {
+            "This request was already decided. Your decision was not recorded.".to_owned()
+        }
+        Error::SelfApproval => {
+            "You cannot approve your own request.".to_owned()
+        }
+        Error::Stale => {
+            "Another operation of this series ran after you opened the page. Your decision was not recorded. Open the request and review it again."
+                .to_owned()
+        }
+        Error::LoginRequired if user.has_passkey() => {
+            "Nothing was changed. Confirm this with your passkey.".to_owned()
+        }
+        Error::LoginRequired => {
+            "Your decision was not recorded, because it needs a sign-in from the last five minutes.".to_owned()
+        }
+        Error::OutcomeUnknown => {
+            "The database did not confirm your decision. Check whether it was recorded."
+                .to_owned()
+        }
+        error => format!("Your decision was not recorded: {}.", grpc_status::message(error)),
+    }
+}

@@ -1,0 +1,189 @@
+// Keeps what a person has selected and typed across updates, reloads and the Back button.
+//
+// Browsers do that by position, which can tick a request that has arrived since. So the forms turn it off with
+// `autocomplete`, and this module restores each tick by its request, and each text by its purpose.
+
+/**
+ * @typedef {object} Draft
+ * @property {string} purpose
+ * @property {string} text
+ * @property {[number, number]} [caret] Set if the field has the focus.
+ */
+
+/**
+ * @typedef {object} Choices
+ * @property {string[]} offered The values of all checkboxes.
+ * @property {string[]} checked
+ * @property {[string, boolean][]} sections Whether each `details` is open, by its label.
+ * @property {Draft[]} drafts
+ * @property {boolean} isNarrowed Whether an open denial is meant for less than the whole list.
+ */
+
+/** @param {ParentNode} main */
+const checkboxes = (main) => [...main.querySelectorAll("input")].filter((input) => input.type === "checkbox");
+
+/**
+ * Revoking, lifting and reporting share a field, so the form's button tells them apart.
+ * @param {HTMLTextAreaElement} area
+ */
+function purposeOf(area) {
+  return area.dataset.purpose ?? area.form?.querySelector("[name=change]")?.getAttribute("value") ?? area.id;
+}
+
+/**
+ * Keeps a text whose form is gone, so that it can be copied, and further keys don't act as shortcuts.
+ * @param {HTMLElement} main
+ * @param {string} purpose
+ */
+function addUnsentField(main, purpose) {
+  const area = document.createElement("textarea");
+  area.dataset.purpose = purpose;
+  const label = Object.assign(document.createElement("label"), { className: "card decide" });
+  label.append("The page has changed, and the form is gone. Your text:", area);
+  (main.querySelector(".operation") ?? main.lastElementChild)?.after(label);
+  return area;
+}
+
+/**
+ * An objection that a colleague's approval has overtaken becomes the reason for revoking that approval.
+ * @param {HTMLElement} main
+ * @param {string} purpose
+ */
+function findField(main, purpose) {
+  const areas = [...main.querySelectorAll("textarea")];
+  const same = areas.find((area) => purposeOf(area) === purpose);
+  if (same || !["reason", "question"].includes(purpose)) return same;
+  return areas.find((area) => purposeOf(area) === "revoke");
+}
+
+/**
+ * @param {HTMLElement} main
+ * @returns {Choices}
+ */
+export function readChoices(main) {
+  /** @type {Draft[]} */
+  const drafts = [];
+  for (const area of main.querySelectorAll("textarea")) {
+    const draft = { purpose: purposeOf(area), text: area.value };
+    // If two texts compete for a field, the one that is being typed gets it.
+    if (area === document.activeElement) drafts.unshift({ ...draft, caret: [area.selectionStart, area.selectionEnd] });
+    else if (area.value) drafts.push(draft);
+  }
+
+  const boxes = checkboxes(main);
+  const checked = boxes.filter((box) => box.checked).map((box) => box.value);
+  const deny = main.querySelector(".deny[open]");
+  return {
+    offered: boxes.map((box) => box.value),
+    checked,
+    // By label, because a new verdict's note would shift the positions, and could swap Deny for Approve.
+    sections: [...main.querySelectorAll("details")].map((details) => [labelOf(details), details.open]),
+    drafts,
+    isNarrowed: deny !== null && (checked.length > 0 || deny.matches(".is-narrowed")),
+  };
+}
+
+/** @param {HTMLDetailsElement} details */
+const labelOf = (details) => details.querySelector("summary")?.textContent ?? "";
+
+/**
+ * Applies choices to a newer version of their page.
+ * @param {HTMLElement} main
+ * @param {Choices} choices
+ */
+export function restoreChoices(main, choices) {
+  for (const details of main.querySelectorAll("details")) {
+    const known = choices.sections.filter(([label]) => label === labelOf(details));
+    if (known.length > 0) details.open = known.some(([, isOpen]) => isOpen);
+  }
+  restoreSelection(main, choices);
+  restoreDrafts(main, choices.drafts);
+}
+
+/**
+ * @param {HTMLElement} main
+ * @param {Choices} choices
+ */
+function restoreSelection(main, { offered, checked, isNarrowed }) {
+  const boxes = checkboxes(main);
+  for (const box of boxes) box.checked = checked.includes(box.value);
+
+  const hasArrivals = boxes.some((box) => !offered.includes(box.value));
+  if (isNarrowed || hasArrivals) main.querySelector(".deny[open]")?.classList.add("is-narrowed");
+
+  const lost = checked.length - boxes.filter((box) => box.checked).length;
+  if (lost === 0) return;
+  const subject = lost === 1 ? "1 request that you selected is" : `${lost} requests that you selected are`;
+  main.querySelector(".selection > :is(.decide, .bar)")?.before(notice(`${subject} no longer in this list.`));
+}
+
+/**
+ * @param {HTMLElement} main
+ * @param {Draft[]} drafts
+ */
+function restoreDrafts(main, drafts) {
+  const filled = new Set();
+  for (const { purpose, text, caret } of drafts) {
+    let area = findField(main, purpose);
+    if (!area || filled.has(area)) area = addUnsentField(main, purpose);
+    filled.add(area);
+    area.value = text;
+
+    const hasMoved = purposeOf(area) !== purpose || "purpose" in area.dataset;
+    if (hasMoved || caret) area.closest("details")?.setAttribute("open", "");
+    if (!caret) continue;
+    area.focus({ preventScroll: !hasMoved });
+    area.setSelectionRange(...caret);
+  }
+}
+
+/** @param {string} text */
+export function notice(text) {
+  return Object.assign(document.createElement("p"), { className: "notice", role: "status", textContent: text });
+}
+
+/**
+ * Restores the choices of this entry of the tab's history, and saves them from now on.
+ * @param {string} principal Another person's choices are never restored.
+ * @param {string} [url] Replaces the entry's URL.
+ * @returns {() => void} Saves them after a change that fires no event.
+ */
+export function rememberChoices(principal, url) {
+  // Browsers limit how often a page may change its history, so the state only names the entry.
+  history.replaceState({ entry: history.state?.entry ?? performance.timeOrigin }, "", url);
+  const key = `${history.state.entry} ${principal}`;
+  const main = () => /** @type {HTMLElement} */ (document.querySelector("main"));
+
+  const saved = sessionStorage.getItem(key);
+  if (saved) restoreChoices(main(), JSON.parse(saved));
+
+  /** @param {boolean} isSent The server has the text now, and shows it again if it refuses the form. */
+  const save = (isSent) => {
+    const choices = readChoices(main());
+    const drafts = choices.drafts.filter(({ text }) => text).map(({ purpose, text }) => ({ purpose, text }));
+    const kept = isSent ? { ...choices, sections: [], drafts: [] } : { ...choices, drafts };
+    if (kept.checked.length + kept.drafts.length === 0) sessionStorage.removeItem(key);
+    else sessionStorage.setItem(key, JSON.stringify(kept));
+  };
+  for (const type of ["input", "click"]) addEventListener(type, () => save(false));
+  addEventListener("toggle", () => save(false), true);
+  addEventListener("submit", (event) => save(!event.defaultPrevented));
+  return () => save(false);
+}
+
+// A denial that is open while something is selected stays limited to the selection, until it is closed.
+function narrowDenial() {
+  const main = document.querySelector("main");
+  main?.querySelector(".deny")?.classList.toggle("is-narrowed", readChoices(main).isNarrowed);
+}
+for (const type of ["toggle", "change", "click"]) addEventListener(type, narrowDenial, true);
+
+// The field cannot be `required`, because the form's other buttons don't need it.
+addEventListener("submit", (event) => {
+  const question = document.querySelector("#question");
+  const isEmpty = question instanceof HTMLTextAreaElement && question.value.trim() === "";
+  if (!isEmpty || event.submitter?.getAttribute("value") !== "retry") return;
+  event.preventDefault();
+  question.placeholder = "Enter what should change.";
+  question.focus();
+});
