@@ -52,7 +52,8 @@ services:
     command: [serve]
     environment:
       APPROVAL_AUTHORITY_DATABASE__URL_FILE: /run/secrets/service_url
-    secrets: [service_url]
+      APPROVAL_AUTHORITY_PROXY__REDACTION_KEY_FILE: /run/secrets/redaction_key
+    secrets: [service_url, redaction_key]
     ports: ["127.0.0.1:50051:50051"]
     healthcheck:
       test: [CMD, /usr/local/bin/approval-authority, health]
@@ -76,3 +77,4 @@ secrets:
   roles.sql: {file: ./compose/secrets/roles.sql}
   owner_url: {file: ./compose/secrets/owner_url}
   service_url: {file: ./compose/secrets/service_url}
+  redaction_key: {file: ./compose/secrets/redaction_key}

@@ -6,7 +6,7 @@
 //! `remote` selects the rows with a distant database, `reads` only the reads among them, and
 //! `counts` those that count round trips, transactions and buffers. `real` selects calls with tags,
 //! team leads, budgets, series and stops, and `large` what one requester can cost with large
-//! requests.
+//! requests. `contexts` selects cycles with contexts of 60 KB.
 //! `proofs` selects the bytes that a cycle writes if each call is signed by itself.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
@@ -23,6 +23,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 #[path = "../bench/mod.rs"]
 mod bench;
 mod counts;
+mod large_contexts;
 mod large_requests;
 mod proofs;
 mod reads;
@@ -64,6 +65,9 @@ cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls =
 #[tokio::main]
 async fn main() {
     if let Some(baseline) = bench::path_from_env("BASELINE") {
+        if is_selected("contexts") {
+            large_contexts::compare(&baseline).await;
+        }
         if is_selected("counts") {
             counts::compare(&baseline).await;
         }

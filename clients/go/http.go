@@ -25,6 +25,9 @@ const statusClientClosedRequest = 499
 // Follows the status in the detail of a response that broke off.
 const incompleteSuffix = ", the response did not complete"
 
+const uncoveredInput = "the request has a query or a body, but the operation sets no context, so an approval would " +
+	"not cover them: put the parameters into the context, or set an empty context if the handler ignores them"
+
 type permitKey struct{}
 
 // PermitFrom returns the permit of a request that Middleware or UnaryServerInterceptor has
@@ -36,7 +39,8 @@ func PermitFrom(ctx context.Context) *Permit {
 
 // Middleware gates the handlers of an HTTP server. Your function returns the operation for a
 // request. If it returns ErrUngated, the request passes through unchanged. Any other error refuses
-// it.
+// it. So does a nil Context if the request has a query or a body, because the approval would not
+// cover them. If the handler ignores both, set an empty Context.
 //
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
@@ -72,6 +76,11 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			}
 			if err != nil {
 				WriteError(w, invalidOperation("%v", err))
+				return
+			}
+			// The length is -1 if it is unknown.
+			if resolved.Context == nil && (r.URL.RawQuery != "" || r.ContentLength != 0) {
+				WriteError(w, invalidOperation(uncoveredInput))
 				return
 			}
 

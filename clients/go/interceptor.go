@@ -10,11 +10,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // UnaryServerInterceptor gates the methods of a gRPC server. Your function returns the operation
 // for a request. If it returns ErrUngated, the request passes through unchanged. Any other error
-// refuses it.
+// refuses it. So does a nil Context if the request message has any field, because the approval would
+// not cover it. If the workspace says everything, set an empty Context.
 //
 // Put it after the interceptors that authenticate and authorise. A pending operation becomes
 // FAILED_PRECONDITION, a denied one PERMISSION_DENIED, both with google.rpc.ErrorInfo that has the
@@ -30,6 +32,9 @@ func UnaryServerInterceptor(
 		}
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
+		}
+		if message, ok := request.(proto.Message); ok && resolved.Context == nil && proto.Size(message) > 0 {
+			return nil, status.Error(codes.InvalidArgument, uncoveredInput)
 		}
 
 		permit, err := gate.requireForHandler(ctx, resolved)

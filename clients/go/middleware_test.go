@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -54,19 +55,17 @@ func TestMiddleware(t *testing.T) {
 	done := 0
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		done++
-		if permit := approvals.PermitFrom(r.Context()); (permit == nil) != (r.URL.Query().Get("id") == "ungated") {
+		if permit := approvals.PermitFrom(r.Context()); (permit == nil) != (r.Header.Get("X-Workspace") == "ungated") {
 			t.Error(permit)
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})
 	gated := approvals.Middleware(scripted(t), func(r *http.Request) (approvals.Operation, error) {
-		return operationFor(r.URL.Query().Get("id"))
+		return operationFor(r.Header.Get("X-Workspace"))
 	})(handler)
 	ask := func(workspace string) *http.Response {
 		request := httptest.NewRequest("DELETE", "/", nil)
-		query := request.URL.Query()
-		query.Set("id", workspace)
-		request.URL.RawQuery = query.Encode()
+		request.Header.Set("X-Workspace", workspace)
 		response := httptest.NewRecorder()
 		gated.ServeHTTP(response, request)
 		return response.Result()
@@ -87,6 +86,47 @@ func TestMiddleware(t *testing.T) {
 	equal(t, ask("").StatusCode, 400)
 	if done != 0 || ask("an approval is consumed").StatusCode != 204 || ask("ungated").StatusCode != 204 || done != 2 {
 		t.Error(done)
+	}
+}
+
+func TestQueryOrBodyNeedsAContext(t *testing.T) {
+	type coverageCase struct {
+		Name, Query, Body string
+		Chunked           bool
+		Context           approvals.Context
+		Status            int
+	}
+	gate := backend(t)
+	for _, c := range cases[[]coverageCase]("coverage.json") {
+		t.Run(c.Name, func(t *testing.T) {
+			gated := approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) {
+				covered := operation("go-coverage")
+				covered.Context = c.Context
+				return covered, nil
+			})(http.NotFoundHandler())
+			request := httptest.NewRequest("DELETE", "/"+c.Query, strings.NewReader(c.Body))
+			if c.Chunked {
+				request.ContentLength = -1
+			}
+
+			response := httptest.NewRecorder()
+			gated.ServeHTTP(response, request)
+
+			equal(t, response.Code, c.Status)
+			equal(t, strings.Contains(response.Body.String(), "empty context"), c.Status == 400)
+		})
+	}
+}
+
+func TestRequestMessageNeedsAContext(t *testing.T) {
+	for expected, covered := range map[codes.Code]approvals.Context{codes.InvalidArgument: nil, codes.FailedPrecondition: {}} {
+		interceptor := approvals.UnaryServerInterceptor(backend(t), func(context.Context, any, string) (approvals.Operation, error) {
+			return approvals.Operation{WorkspaceID: "go-message", Action: "delete_workspace", OnBehalfOf: "sam", Context: covered}, nil
+		})
+
+		_, err := interceptor(context.Background(), &pb.DeleteWorkspaceRequest{Force: true}, &grpc.UnaryServerInfo{}, nil)
+
+		equal(t, status.Code(err), expected)
 	}
 }
 

@@ -27,6 +27,7 @@ env: []
 policy: ""                            # required
 
 # Additional approval-authority.toml settings: [auth.jwt], [inbox], [[notify]], limits and so on. The chart generates the settings for the values below.
+# It also generates a key for hidden values, unless you set proxy.redaction_key_file here.
 config: ""
 
 database:

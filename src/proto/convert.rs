@@ -242,7 +242,6 @@ pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
 /// Removes the aliases from an approval that a requester reads. They are usually addresses, and an
 /// agent could use them to put pressure on its approvers.
 pub(crate) fn hide_aliases(approval: &mut proto::Approval) {
-    // The gate can answer with the denial of another requester's request.
     approval.requester_alias.clear();
     approval.closed_by_alias.clear();
     if let Some(follow_up) = &mut approval.follow_up {
@@ -262,6 +261,44 @@ pub(crate) fn for_requester(
     let mut summary = without_highlights(approval, &Annotations::default(), policy, title);
     hide_aliases(&mut summary);
     with_context(summary, approval)
+}
+
+/// A denial in the gate's response to a call for `operation`.
+///
+/// If somebody else made the denied request, the caller learns only the decision. Even the context
+/// is the caller's own, because that of a proxied request has its sender's headers.
+pub(crate) fn denial_for_requester(
+    denial: &Approval,
+    operation: &Operation,
+    policy: &Policy,
+) -> Result<proto::Approval, Error> {
+    let mut denied = for_requester(denial, policy)?;
+    let Operation { requested_by, on_behalf_of, .. } = &denial.request.operation;
+    if *requested_by == operation.requested_by && *on_behalf_of == operation.on_behalf_of {
+        return Ok(denied);
+    }
+
+    // The other requester may have confirmed their own request.
+    denied.verdicts.retain(|verdict| verdict.decision() == proto::Decision::Deny);
+    Ok(proto::Approval {
+        workspace_id: operation.workspace_id.to_string(),
+        action: operation.action.to_string(),
+        context: Some(proto::context::object(&operation.context).map_err(Error::internal)?),
+        request_hash: operation.request_hash.to_string(),
+        title: policy.title(operation),
+        id: denied.id,
+        namespace: denied.namespace,
+        state: denied.state,
+        version: denied.version,
+        verdicts: denied.verdicts,
+        decide_time: denied.decide_time,
+        close_time: denied.close_time,
+        closed_by: denied.closed_by,
+        close_reason: denied.close_reason,
+        cooldown_end_time: denied.cooldown_end_time,
+        change_requested: denied.change_requested,
+        ..Default::default()
+    })
 }
 
 /// Converts an entry of a log.

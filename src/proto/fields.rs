@@ -11,6 +11,7 @@ use approval_core::{
     approval::{Decision, OperationResult, State, period::Period},
     error::{Error, Violation},
 };
+use approval_secrets::mask;
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 use uuid::Uuid;
 
@@ -103,7 +104,15 @@ impl FieldParser {
 
     /// The optional description of an operation's result.
     pub fn detail(&mut self, text: &str) -> Option<Text> {
-        self.check("detail", Text::parse(text))
+        self.requester_text("detail", text)
+    }
+
+    /// Free text from a requester, with its secrets masked. No hash covers it.
+    pub fn requester_text(&mut self, field: &str, text: &str) -> Option<Text> {
+        let text = self.check(field, Text::parse(text))?;
+        // A mask can be longer than its secret.
+        let masked: String = mask(text.as_str()).chars().take(Text::MAX_CHARS).collect();
+        self.check(field, Text::parse(masked))
     }
 
     pub fn stop_id(&mut self, text: &str) -> Option<Uuid> {

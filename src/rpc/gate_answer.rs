@@ -3,7 +3,7 @@
 use approval_api::proto;
 use approval_core::{
     approval::{
-        Approval,
+        Approval, Operation,
         gate::{Allowance, Consumes, GateOutcome},
     },
     error::Error,
@@ -107,6 +107,7 @@ impl ApprovalService {
     pub(super) fn gate_answer(
         &self,
         outcome: &GateOutcome,
+        operation: &Operation,
         consumes: Consumes,
         blocked_reason: Option<String>,
         policy: &Policy,
@@ -133,7 +134,7 @@ impl ApprovalService {
                 GateAnswer::Pending { approval, url, blocked_reason }
             }
             GateOutcome::Denied { approval, retry_after } => GateAnswer::Denied {
-                approval: convert::for_requester(approval, policy)?,
+                approval: convert::denial_for_requester(approval, operation, policy)?,
                 retry_after: *retry_after,
             },
         })

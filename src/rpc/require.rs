@@ -138,7 +138,7 @@ impl ParsedRequire {
             let workspace_id =
                 fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
             let action = fields.check("action", Action::parse(&request.action));
-            let reason = fields.check("reason", Text::parse(&request.reason));
+            let reason = fields.requester_text("reason", &request.reason);
             let context = fields.context(request.context);
             let key = fields.optional("idempotency_key", &request.idempotency_key, |key| {
                 IdempotencyKey::parse(key)
@@ -340,7 +340,8 @@ impl ApprovalService {
         Self::count_outcome(&outcome);
 
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
-        self.gate_answer(&outcome, parsed.consumes, blocked_reason, caller.policy())
+        let ParsedRequire { operation, consumes, .. } = parsed;
+        self.gate_answer(&outcome, operation, *consumes, blocked_reason, caller.policy())
             .map(Attempt::Done)
     }
 

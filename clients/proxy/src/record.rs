@@ -122,9 +122,9 @@ impl RequestRecord {
         }
     }
 
-    /// The method and the path. The query is left out, because it can hold credentials.
+    /// The method and the path. The query is left out, because it can hold any credential.
     pub(super) fn request(&self) -> String {
-        let line = format!("{} {}", self.method, self.uri.path());
+        let line = format!("{} {}", self.method, approval_secrets::mask(self.uri.path()));
         Sentence(&line.chars().take(MAX_LOGGED_PATH_CHARS).collect::<String>()).to_string()
     }
 }

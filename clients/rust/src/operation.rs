@@ -20,6 +20,8 @@ pub struct Operation {
     workspace_id: String,
     action: String,
     context: Result<Context, String>,
+    /// Whether the caller has set the context, even to an empty one.
+    pub(crate) has_context: bool,
     user: User,
     reason: String,
 }
@@ -58,6 +60,7 @@ impl Operation {
             workspace_id: workspace_id.into(),
             action: action.into(),
             context: Context::new(Map::new()).map_err(|error| error.to_string()),
+            has_context: false,
             user,
             reason: String::new(),
         }
@@ -72,6 +75,7 @@ impl Operation {
     /// Sets the parameters that decide what the operation does. They must serialize to a JSON
     /// object.
     pub fn context(mut self, parameters: impl Serialize) -> Self {
+        self.has_context = true;
         self.context = match serde_json::to_value(parameters) {
             Ok(Value::Object(fields)) => Context::new(fields).map_err(|error| error.to_string()),
             Ok(_) => Err("is not a JSON object".to_owned()),
@@ -82,6 +86,7 @@ impl Operation {
 
     /// Sets the parameters from protobuf, for example from a `prost_types::Struct`.
     pub fn context_struct(mut self, parameters: impl Into<Struct>) -> Self {
+        self.has_context = true;
         self.context = context::context(&parameters.into()).map_err(|error| error.to_string());
         self
     }

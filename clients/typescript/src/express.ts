@@ -9,7 +9,7 @@ export { permitOf } from "./http.js";
 
 /**
  * A middleware for routes that may run only with an approval. `operation` returns the operation for
- * a request.
+ * a request. If that sets no context, a request with a query or a body gets 400.
  *
  * Authenticate, authorise and parse the body before it. The status of the response becomes the
  * reported result, but a 202 leaves the report to the job that you have queued. If a response has

@@ -1,7 +1,7 @@
 // Shared middleware code: it stores a request's permit, derives the result from its response, and
 // responds to a held request.
 
-import type { ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { isDisconnected, watchBodyLength } from "./body-length.js";
 import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
@@ -19,6 +19,10 @@ const RPC_CONTENT_TYPE = /^application\/(grpc|connect\+)/i;
 
 /** How long the gate expects a handler to end its response, after its client has gone. */
 const ABANDONED_TIMEOUT_MS = 60_000;
+
+const UNCOVERED_INPUT =
+  "the request has a query or a body, but the operation sets no context, so an approval would not cover them: " +
+  "put the parameters into the context, or set an empty context if the handler ignores them";
 
 const permits = new WeakMap<object, Permit>();
 
@@ -54,6 +58,8 @@ export async function authorize(
   try {
     const resolved = await operation();
     if (response.headersSent || closed.aborted) return undefined;
+    if (resolved.context === undefined && hasInput(response.req)) return new InvalidOperation(UNCOVERED_INPUT);
+
     const permit = await requireWhileConnected(gate, resolved, sent.signal, closed);
     if (response.headersSent) {
       void permit.tryReport("failed", "not started: another middleware had responded");
@@ -68,6 +74,14 @@ export async function authorize(
     // Given anything but an `Error`, such as `undefined`, the frameworks continue to the handler.
     throw error instanceof Error ? error : new Error("cannot determine the operation", { cause: error });
   }
+}
+
+/** Whether a request has a query or a body. A body of unknown length counts. */
+function hasInput(request: IncomingMessage & { stream?: { endAfterHeaders?: boolean } }): boolean {
+  const { "content-length": length, "transfer-encoding": encoding } = request.headers;
+  // With HTTP/2, no header has to announce a body.
+  const isStreamed = encoding !== undefined || (length === undefined && request.stream?.endAfterHeaders === false);
+  return isStreamed || Number(length ?? 0) !== 0 || /\?./.test(request.url ?? "");
 }
 
 /**

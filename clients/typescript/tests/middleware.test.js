@@ -2,8 +2,10 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { request as httpRequest } from "node:http";
 import { connect } from "node:net";
 import { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Decision, Gate, NOBODY, OperationResult, Pending } from "approval-client";
 import * as forExpress from "approval-client/express";
@@ -97,6 +99,22 @@ for (const [name, start] of Object.entries(applications)) {
     assert.equal((await ask("an approval is consumed")).status, 204);
     assert.deepEqual(done, ["an approval is consumed"]);
     app.close();
+  });
+
+  test(`${name} needs a context for a query or a body`, async () => {
+    for (const { query, body, chunked, context, status } of cases("coverage.json")) {
+      const operation = (request) => ({ ...deletion(request), ...(context && { context }) });
+      const app = await start(new FakeGate(), operation, () => 204);
+      const framing = chunked ? { "transfer-encoding": "chunked" } : { "content-length": body?.length };
+      const headers = body === null ? {} : { "content-type": "text/plain", ...framing };
+
+      const sent = httpRequest(app.url, { method: "DELETE", path: `/w1${query}`, headers, agent: false });
+      const [response] = await once(sent.end(body ?? undefined), "response");
+
+      assert.equal(response.statusCode, status, `${query} ${body}`);
+      assert.equal((await text(response)).includes("empty context"), status === 400);
+      app.close();
+    }
   });
 
   test(`${name} reports the result`, async () => {

@@ -3,21 +3,13 @@
 use approval_api::names::{Action, Principal, Text};
 use uuid::Uuid;
 
+pub use crate::model::violation::Violation;
 use crate::model::{
     cancellation::CancelCause,
     state::{OperationResult, State},
     stop::Stop,
     workspace::MAX_DEPTH,
 };
-
-/// A field of a request that is missing, malformed or over its limit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
-    /// The path of the field, as in the API: `context`, `workspace.id`.
-    pub field: String,
-    /// What is wrong with it.
-    pub description: String,
-}
 
 /// The kinds of errors. They have the names and meanings of gRPC's status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -44,6 +44,7 @@ mod refusal;
 mod required;
 #[cfg(test)]
 mod route_tests;
+mod secrets;
 mod series;
 pub mod severity;
 mod stoppers;
@@ -362,7 +363,12 @@ impl Policy {
             return Ok(Requirement::Unlisted);
         };
         self.check_required(rule, operation, reason)?;
-        Ok(self.choose_terms(rule, operation, proxied, placement))
+
+        let mut requirement = self.choose_terms(rule, operation, proxied, placement);
+        if let Requirement::Gated(terms) = &mut requirement {
+            terms.secret_fields = secrets::refused_fields(&rule.fields, operation);
+        }
+        Ok(requirement)
     }
 
     /// The rule under which an action is gated. `None`: it is unlisted, and the policy allows it.
@@ -435,6 +441,7 @@ impl Policy {
             max_pending: rule.max_pending,
             listed_actions: if is_listed { None } else { Some(self.action_names.clone()) },
             refusal: None,
+            secret_fields: Vec::new(),
             placement: None,
             self_approval: rule.self_approval,
             needs_confirmation: rule.confirm.is_some(),

@@ -67,7 +67,7 @@ fn missing_context(rule: &Rule, operation: &Operation) -> Vec<Violation> {
         let wrong = rule.fields.iter().filter(|(name, kind)| !kind.matches(context.get(*name)));
         missing.extend(wrong.map(|(name, kind)| Violation {
             field: format!("context.{name}"),
-            description: format!("must be a {} for {action}", kind.as_str()),
+            description: format!("must be {} for {action}", kind.with_article()),
         }));
     }
     missing

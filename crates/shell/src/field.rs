@@ -22,6 +22,12 @@ pub const DIRECTORY_FIELD: &str = "cwd";
 pub const TOOL_FIELD: &str = "tool";
 const INPUT_FIELD: &str = "input";
 
+/// Whether an operation is one that a coding agent's hook requests. `has_field` says whether its
+/// context has a field.
+pub fn is_from_hook(action: &str, has_field: impl Fn(&str) -> bool) -> bool {
+    [RUN_COMMAND, USE_TOOL].contains(&action) && has_field(TOOL_FIELD) && has_field(DIRECTORY_FIELD)
+}
+
 /// The arguments in which agents let the model choose the directory of a shell command.
 pub const DIRECTORY_ARGUMENTS: [&str; 4] = ["cwd", "dir_path", "directory", "workdir"];
 

@@ -11,14 +11,13 @@
 pub mod field;
 mod mask;
 mod rules;
-pub mod secret_names;
 mod secrets;
 mod syntax;
 mod walk;
 
 use std::{fmt, ops::Range};
 
-pub use mask::{Masked, escape_placeholders, mask, shorten_placeholders};
+pub use mask::{Masked, escape_placeholders, mask, mask_arguments, shorten_placeholders};
 pub use rules::{InvalidRules, Rule, RuleSet, rule, rules};
 
 /// The longest line that is parsed.

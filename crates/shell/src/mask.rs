@@ -2,6 +2,12 @@
 
 use std::{collections::BTreeSet, fmt::Write, ops::Range};
 
+use approval_secrets::{
+    Encoding, hideable,
+    names::{Place, is_secret, is_switch},
+};
+use serde_json::{Map, Value};
+
 use crate::{Analysis, RuleSet, analyze, secrets::plain_secrets, walk};
 
 const PREFIX: &str = "masked-secret-";
@@ -23,9 +29,9 @@ pub struct Masked {
 /// hexadecimal digits of `keyed_hash`, which is called only if there is a secret.
 ///
 /// Secrets are the literal values of variables, options and headers with a secret's name. So are
-/// the credentials of well-known clients, a URL's password, a long token in its query, and tokens
-/// with a well-known prefix. A variable that the line expands stays visible. A line that cannot be
-/// parsed is not masked.
+/// the credentials of well-known clients, a URL's password, a long token in its query, private
+/// keys, and tokens with a well-known prefix. A variable that the line expands stays visible. A line
+/// that cannot be parsed is not masked.
 ///
 /// Always send the result, because text that imitates a placeholder is escaped here.
 pub fn mask(
@@ -66,6 +72,38 @@ pub fn mask(
         in_description.push((range, placeholder(hash)));
     }
     Masked { line: masked_line, description: replace(description, in_description) }
+}
+
+/// Like [`mask`], for the arguments of a tool that is no shell. Secrets are the strings with an
+/// unmistakable name, and what [`hideable`] finds in other strings.
+pub fn mask_arguments(
+    arguments: &mut Map<String, Value>,
+    keyed_hash: &mut impl FnMut(&[u8]) -> [u8; 32],
+) {
+    for (name, value) in arguments {
+        match value {
+            Value::String(text) if is_secret(Place::Body, name) && !is_switch(text) => {
+                *text = placeholder(keyed_hash(text.as_bytes()));
+            }
+            _ => mask_value(value, keyed_hash),
+        }
+    }
+}
+
+fn mask_value(value: &mut Value, keyed_hash: &mut impl FnMut(&[u8]) -> [u8; 32]) {
+    match value {
+        Value::Object(fields) => mask_arguments(fields, keyed_hash),
+        Value::Array(items) => items.iter_mut().for_each(|item| mask_value(item, keyed_hash)),
+        Value::String(text) => {
+            let mut replacements = Vec::new();
+            for range in hideable(text, Encoding::Plain) {
+                let hash = keyed_hash(text[range.clone()].as_bytes());
+                replacements.push((range, placeholder(hash)));
+            }
+            *text = replace(text, replacements);
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
 }
 
 fn placeholder(hash: [u8; 32]) -> String {

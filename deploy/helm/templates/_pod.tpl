@@ -53,3 +53,11 @@ capabilities:
   value: /run/database/{{ . }}
 {{- end }}
 {{- end }}
+
+{{- /* The Secret with the generated redaction key. Empty if the values name a key of their own. */ -}}
+{{- define "approval-authority.redactionSecret" -}}
+{{- $isInConfig := regexMatch "(?m)^[^#\n]*redaction_key_file" .Values.config }}
+{{- if not (or $isInConfig (contains "PROXY__REDACTION_KEY_FILE" (toJson .Values.env))) }}
+{{- include "approval-authority.fullname" . }}-redaction-key
+{{- end }}
+{{- end }}

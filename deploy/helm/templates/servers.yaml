@@ -1,4 +1,5 @@
-{{- $secrets := merge (dict "database" .Values.database.secret "tokens" .Values.tokens.secret "tls" .Values.tls.secret "evidence" .Values.evidence.secret) .Values.secrets }}
+{{- $redactionSecret := include "approval-authority.redactionSecret" . }}
+{{- $secrets := merge (dict "database" .Values.database.secret "tokens" .Values.tokens.secret "tls" .Values.tls.secret "evidence" .Values.evidence.secret) .Values.secrets (dict "generated-redaction-key" $redactionSecret) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -64,6 +65,10 @@ spec:
               value: /run/evidence/evidence.key
             - name: APPROVAL_AUTHORITY_EVIDENCE__CHECKPOINT_FILE
               value: /run/checkpoints/evidence.checkpoints
+            {{- end }}
+            {{- if $redactionSecret }}
+            - name: APPROVAL_AUTHORITY_PROXY__REDACTION_KEY_FILE
+              value: /run/generated-redaction-key/key
             {{- end }}
             {{- with .Values.inbox.host }}
             - name: APPROVAL_AUTHORITY_INBOX__LISTEN

@@ -11,4 +11,5 @@ mod permissions;
 mod plain_http;
 mod platform;
 mod policy;
+mod secrets;
 mod streams;

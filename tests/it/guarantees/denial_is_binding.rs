@@ -13,7 +13,7 @@ use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
     harness::{assert_error, id, request_with},
-    requests::{delete_workspace, for_person, mint_token},
+    requests::{delete_workspace, for_person, mint_token, naming, with_reason},
     server::{policy_text, tokens_text},
     watch::{events, from},
 };
@@ -41,6 +41,30 @@ async fn denial_refuses_every_requester_without_asking_the_approvers_again() {
         assert_eq!(denial.state(), ApprovalState::Denied);
     }
     assert_eq!(database.count(COUNT_EVENTS).await, 2, "only the request and its denial");
+}
+
+#[tokio::test]
+async fn second_requester_sees_the_denial_and_nothing_of_the_first() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    let other_backend = server.caller("backend-2").await;
+    let denied_id = backend.require_pending(with_reason("private", deletion_for("sam"))).await.id;
+    backend.require_pending(with_reason("also private", deletion_for("sam"))).await;
+
+    alice.deny(&denied_id).await;
+
+    for (caller, call) in [
+        (&backend, deletion_for("kim")),
+        (&other_backend, deletion_for("sam")),
+        (&other_backend, naming(&denied_id, delete_workspace("w1"))),
+    ] {
+        let denial = caller.require_denied(call).await;
+        assert_eq!(denial.verdicts[0].reason, "as discussed");
+        let shown = format!("{denial:?}");
+        for hidden in ["sam", "private", "tokens:backend"] {
+            assert!(!shown.contains(hidden), "{shown}");
+        }
+    }
+    assert_eq!(backend.require_denied(deletion_for("sam")).await.reason, "private");
 }
 
 #[tokio::test]

@@ -87,7 +87,8 @@ mod tests {
     #[test]
     fn draft_allows_queries_and_holds_mutations() {
         let backend = BackendName::parse("cloud").unwrap();
-        let options = draft::Options { backend, workspace: None, self_approval: false };
+        let options =
+            draft::Options { backend, workspace: None, self_approval: false, observe: false };
         let text = draft::for_graphql("/api/graphql", &options).unwrap().text;
         let delete = "mutation { volumeDelete(volumeId: \"a\") }";
         assert_eq!(outcome(post(&text, "{ volumes }")), "allowed");

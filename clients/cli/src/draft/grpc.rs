@@ -94,7 +94,7 @@ mod tests {
 
     fn draft() -> Draft {
         let backend = BackendName::parse("shop").unwrap();
-        let options = Options { backend, workspace: None, self_approval: false };
+        let options = Options { backend, workspace: None, self_approval: false, observe: false };
         let descriptors = Descriptors::parse(&SHOP).unwrap();
         from_descriptors(&descriptors, "shop.binpb", &options).unwrap()
     }

@@ -15,8 +15,8 @@ use super::{
 
 const INTRODUCTION: &str = "\
 # Reads pass and writes are held. A held /{rest...} is tried last, so you can append routes.
-# Before you enforce this, allow the harmless writes that `approvalctl observed` lists, and hold
-# the reads that return secrets. APIs with one path for all operations are not supported.
+# Allow the harmless writes that `approvalctl observed` lists, and hold the reads that return
+# secrets. APIs with one path for all operations are not supported.
 # Even on an allowed route, a form or a POST of JSON gets 413 above proxy.max_body_bytes (256 KiB),
 # because a field such as _method could select a held wildcard.
 ";

@@ -40,11 +40,13 @@ pub(crate) struct Options {
     pub(crate) workspace: Option<WorkspaceId>,
     /// Whether people may approve what their own agent requests.
     pub(crate) self_approval: bool,
+    /// Whether the backend starts in observe mode, which lets every request pass.
+    pub(crate) observe: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Draft {
-    /// TOML to append to a policy: one backend in observe mode, and its actions. It grants no role.
+    /// TOML to append to a policy: one backend and its actions. It grants no role.
     pub(crate) text: String,
     /// Problems that need a review, each on one line and safe to print. They also appear in `text`.
     pub(crate) warnings: Vec<String>,

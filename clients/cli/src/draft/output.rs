@@ -13,6 +13,9 @@ const MAX_BACKEND_NAME_CHARS: usize = 32;
 const MAX_COMMENT_CHARS: usize = 100;
 const MAX_WARNING_CHARS: usize = 400;
 
+const OBSERVE_MODE: &str =
+    "mode = \"observe\"    # every request passes; remove this line to enforce the rules below\n";
+
 /// A draft in progress. Routes and tools appear in the order in which they are added.
 pub(super) struct Writer<'a> {
     options: &'a Options,
@@ -139,12 +142,8 @@ impl<'a> Writer<'a> {
         // The empty line ends the last line of a policy that has no final newline.
         let mut text = format!("\n{introduction}");
         text.extend(warnings.iter().map(|warning| format!("# WARNING: {warning}\n")));
-        text += &format!(
-            "[backends.{}]\n\
-             mode = \"observe\"    # every request passes; remove this line to enforce the rules below\n\
-             {keys}{tables}",
-            options.backend
-        );
+        let mode = if options.observe { OBSERVE_MODE } else { "" };
+        text += &format!("[backends.{}]\n{mode}{keys}{tables}", options.backend);
         Draft { text, warnings, held, allowed }
     }
 }

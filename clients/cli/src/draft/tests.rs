@@ -8,7 +8,12 @@ use serde_json::{Value, json};
 use super::*;
 
 fn options() -> Options {
-    Options { backend: BackendName::parse("shop").unwrap(), workspace: None, self_approval: false }
+    Options {
+        backend: BackendName::parse("shop").unwrap(),
+        workspace: None,
+        self_approval: false,
+        observe: false,
+    }
 }
 
 fn draft(document: &Value) -> Draft {

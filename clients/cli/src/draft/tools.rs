@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::{Draft, DraftError, Options, output::Writer, secrets::SecretFinder};
 
 const INTRODUCTION: &str = "\
-# Tools with readOnlyHint pass, and the others are held. Before you enforce this, review each allowed
-# tool: hints are the server's own claim, and nothing verifies them.
+# Tools with readOnlyHint pass, and the others are held. Review each allowed tool: hints are the
+# server's own claim, and nothing verifies them.
 ";
 
 /// Nobody would review more, and policy load time is quadratic in the number of tools.

@@ -102,7 +102,7 @@ pub(super) struct ToolCall {
     /// The rest of the input. It is omitted if empty, so that a case can allow a plain command
     /// without also allowing options such as another directory.
     #[serde(skip_serializing_if = "Map::is_empty")]
-    input: Map<String, Value>,
+    pub(super) input: Map<String, Value>,
     /// The model's description of a shell command.
     #[serde(skip)]
     pub(super) description: String,

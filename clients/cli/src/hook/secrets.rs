@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use approval_shell::{Masked, escape_placeholders};
 use aws_lc_rs::{hmac, rand};
 use uuid::Uuid;
 
@@ -18,39 +19,39 @@ use crate::exit::{CommandFailure, Exit};
 const KEY_FILE: &str = "masking-key";
 const KEY_BYTES: usize = 32;
 
-/// The call as approvers see it. Only a shell tool's command and description change.
+/// The call as approvers see it. Only its command, its description and its input change.
 ///
 /// The key in `state_dir` is read, or created, only if there is a secret. If that fails, so does
 /// the call: without a stored key, a repeated call would never find its approval.
 pub(super) fn mask(call: &ToolCall, state_dir: Option<&Path>) -> Result<ToolCall, CommandFailure> {
-    let Some(command) = &call.command else { return Ok(call.clone()) };
-
     let mut key = None;
-    let keyed_hash = |secret: &[u8]| {
+    let mut keyed_hash = |secret: &[u8]| {
         let mut hash = [0; 32];
         if let Ok(key) = key.get_or_insert_with(|| load_key(state_dir)) {
             hash.copy_from_slice(hmac::sign(key, secret).as_ref());
         }
         hash
     };
-    // In PowerShell, what bash takes for a literal could be code.
-    let (command, description) = if call.is_powershell() {
-        let masked = approval_shell::mask("", &call.description, keyed_hash);
-        (approval_shell::escape_placeholders(command), masked.description)
-    } else {
-        let masked = approval_shell::mask(command, &call.description, keyed_hash);
-        (masked.line, masked.description)
-    };
-    key.transpose()?;
 
     let mut masked = call.clone();
-    (masked.command, masked.description) = (Some(command), description);
+    approval_shell::mask_arguments(&mut masked.input, &mut keyed_hash);
+    if let Some(command) = &call.command {
+        // In PowerShell, what bash takes for a literal could be code.
+        let bash = if call.is_powershell() { "" } else { command };
+        let Masked { line, description } =
+            approval_shell::mask(bash, &call.description, keyed_hash);
+        masked.description = description;
+        masked.command =
+            Some(if call.is_powershell() { escape_placeholders(command) } else { line });
+    }
+
+    key.transpose()?;
     Ok(masked)
 }
 
 /// Whether masking may have changed a text, so that it is not what the model wrote.
 pub(super) fn has_placeholder(text: &str) -> bool {
-    approval_shell::escape_placeholders(text) != text
+    escape_placeholders(text) != text
 }
 
 fn load_key(state_dir: Option<&Path>) -> Result<hmac::Key, CommandFailure> {
@@ -131,6 +132,23 @@ mod tests {
             let failure = sent(SECRET, state_dir).unwrap_err();
             assert!(failure.message().contains(problem), "{failure:?}");
         }
+    }
+
+    #[test]
+    fn input_of_another_tool_is_masked_and_cannot_be_imitated() {
+        let state = tempfile::tempdir().unwrap();
+        let sent = |input| {
+            let masked = mask(&ToolCall::example("mcp__db__connect", input), Some(state.path()));
+            serde_json::Value::Object(masked.unwrap().input)
+        };
+
+        let masked = sent(json!({ "password": "hunter2", "to": ["postgres://sam:hunter2@db"] }));
+
+        let expected = r#"{"password":"…","to":["postgres://sam:…@db"]}"#;
+        assert_eq!(approval_shell::shorten_placeholders(&masked.to_string()), expected);
+        let imitated = sent(masked.clone());
+        assert_ne!(imitated["password"], masked["password"]);
+        assert_ne!(imitated["to"], masked["to"]);
     }
 
     #[test]

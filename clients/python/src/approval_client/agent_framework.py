@@ -74,7 +74,7 @@ class Gated(FunctionMiddleware):
         except ApprovalError as held:
             context.result = message_for_model(held)
         else:
-            async with permit:
+            async with permit.for_tool():
                 # Other middleware may have replaced them meanwhile.
                 call.arguments = dict(context.arguments)
                 if call.has_changed():

@@ -1,25 +1,32 @@
-"""Responds to held requests in an ASGI application, such as FastAPI or Starlette."""
+"""Responds to held requests and reports results in an ASGI application, such as FastAPI or Starlette."""
 
+import asyncio
 import json
 import logging
 import math
-from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any
+from collections.abc import Awaitable, Callable
 
 from . import proto
 from .errors import ApprovalError, Denied, InvalidOperation, Pending, Refused
+from .exchange import Exchange, Message, Receive, Scope, Send
 
 log = logging.getLogger(__package__)
 
-_Scope = MutableMapping[str, Any]
-_Message = MutableMapping[str, Any]
-_Receive = Callable[[], Awaitable[_Message]]
-_Send = Callable[[_Message], Awaitable[None]]
+# Marks a request that an outer HeldMiddleware already watches.
+_WATCHED = "approval_client.watched"
 
 
 class HeldMiddleware:
     """Turns `ApprovalError` into an HTTP response: 202 if the operation is pending, 403 if it was
     denied or refused, 400 if it is invalid, and otherwise 503.
+
+    While an endpoint runs, it also changes how gates and permits behave:
+
+    - If an operation sets no context, `require` refuses a request with a query or a body.
+    - A disconnect ends the gate's wait for a decision, which leaves the approval unused.
+    - The response decides the result of a permit's `with` block: 409 is a failure, a stream that
+      breaks off is unknown, and after 202 your job reports. If the endpoint calls `require` several
+      times, this applies to the last call.
 
     Add it with `add_middleware`, also to each mounted application, because an application turns
     exceptions into a 500 before anything outside sees them.
@@ -28,15 +35,23 @@ class HeldMiddleware:
     It would store the response of an exception handler, and replay it after the approval.
     """
 
-    def __init__(self, app: Callable[[_Scope, _Receive, _Send], Awaitable[None]]) -> None:
+    def __init__(self, app: Callable[[Scope, Receive, Send], Awaitable[None]]) -> None:
         self.app = app
 
-    async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return await self.app(scope, receive, send)
+        if scope.get(_WATCHED) or not _runs_on_asyncio():
+            return await self._respond(scope, receive, send)
+
+        scope[_WATCHED] = True
+        exchange = Exchange(scope, receive, send)
+        await exchange.run(lambda: self._respond(scope, exchange.receive, exchange.send))
+
+    async def _respond(self, scope: Scope, receive: Receive, send: Send) -> None:
         started = False
 
-        async def send_and_record(message: _Message) -> None:
+        async def send_and_record(message: Message) -> None:
             nonlocal started
             started = started or message["type"] == "http.response.start"
             await send(message)
@@ -54,6 +69,15 @@ class HeldMiddleware:
                 headers.append((b"retry-after", b"%d" % math.ceil(held.retry_after)))
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
+
+
+def _runs_on_asyncio() -> bool:
+    """Starlette also runs on Trio, whose tasks an Exchange cannot start."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:

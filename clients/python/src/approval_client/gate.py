@@ -8,7 +8,8 @@ import threading
 import time
 import uuid
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext
+from concurrent.futures import Future
+from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
@@ -18,11 +19,12 @@ import grpc
 import grpc.aio
 from google.protobuf.message import Message
 
-from . import proto, tokens
+from . import exchange, proto, tokens
 from .answer import check_operation, validate_response
 from .async_methods import AsyncMethods
 from .channels import Channels
 from .errors import ApprovalError, Closed, InvalidOperation
+from .exchange import Exchange, Report
 from .fields import build
 from .methods import Methods
 from .operation import Operation, approval_request_for, as_sent, request_for
@@ -34,6 +36,7 @@ from .tls import Tls
 log = logging.getLogger(__package__)
 
 _AnyGate = TypeVar("_AnyGate", bound="_Gate")
+_AnyPermit = TypeVar("_AnyPermit", bound="_Permit")
 
 
 class _Gate:
@@ -156,12 +159,21 @@ def _require_request(
     return request, request_hash
 
 
+def _may_wait(first_response: proto.RequireApprovalResponse, wait: float) -> bool:
+    """Within an HTTP request, the first call never waits, and a disconnect doesn't cancel it, because
+    it may be consuming an approval that was given earlier. Only a second call waits.
+    """
+    return bool(wait) and first_response.outcome == proto.OUTCOME_PENDING
+
+
 class _Permit:
     """Permission to execute one operation, once."""
 
     def __init__(self, gate: Any, operation: Operation, approval: proto.Approval | None, replayed: bool) -> None:
         self._gate = gate
         self._entered = threading.Lock()
+        # The HTTP request whose response decides the result, and the number of its call to the gate.
+        self._exchange: tuple[Exchange, int] | None = None
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
         self.report_on_exit: tuple[OperationResult, str] = ("succeeded", "no exception was raised")
@@ -174,6 +186,14 @@ class _Permit:
         """Whether the authority had already allowed a call with this idempotency key. If the key is
         your own, the operation may have run. Otherwise, only a response was lost.
         """
+
+    def for_tool(self: _AnyPermit) -> _AnyPermit:
+        """Makes the `with` block report its own result, even within an HTTP request. Returns the permit."""
+        self._exchange = None
+        return self
+
+    async def _send_async(self, report: Report) -> None:
+        raise NotImplementedError
 
     def _enter(self) -> None:
         if self.is_reported or not self._entered.acquire(blocking=False):
@@ -188,14 +208,18 @@ class _Permit:
             namespace=self.approval.namespace, approval_id=self.approval.id, result=result_of(result), detail=detail
         )
 
-    def _exit_report(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
-        """The request at the end of a `with` block. None if the block has reported a result itself."""
+    def _exit_report(self, error: type[BaseException] | None) -> Report | None:
+        """The report at the end of a `with` block. None if the block has reported a result itself, or
+        if that is left to the HTTP response.
+        """
         if self.is_reported:
             return None
-        if error is not None:
-            # The exception's text can hold secrets.
-            return self._report("unknown", "an exception was raised")
-        return self._report(*self.report_on_exit)
+        # The exception's text can hold secrets.
+        report: Report = self.report_on_exit if error is None else ("unknown", "an exception was raised")
+        if self._exchange and self._exchange[0].is_open:
+            self._exchange[0].defer(self._exchange[1], report, self._send_async)
+            return None
+        return report
 
 
 class Permit(_Permit):
@@ -203,7 +227,8 @@ class Permit(_Permit):
 
     As a context manager it reports that the operation succeeded. After an exception such as a
     timeout, the operation may have taken effect, so the result is "unknown". If you know that it
-    failed, call `report("failed")` in the block.
+    failed, call `report("failed")` in the block. Behind `HeldMiddleware`, the HTTP response decides
+    the result instead.
 
     A permit works once: a second block, or a block after `report`, raises Closed.
     """
@@ -218,11 +243,19 @@ class Permit(_Permit):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None) -> None:
+        if report := self._exit_report(kind):
+            self._send(report)
+
+    def _send(self, report: Report) -> None:
         try:
-            if request := self._exit_report(kind):
+            if not self.is_reported and (request := self._report(*report)):
                 self._gate.call(request)
         except ApprovalError as error:
             log.warning("cannot report the result of an operation: %s", error)
+
+    async def _send_async(self, report: Report) -> None:
+        with _anyio_shield():
+            await asyncio.to_thread(self._send, report)
 
 
 def _anyio_shield() -> AbstractContextManager[object]:
@@ -239,7 +272,8 @@ class AsyncPermit(_Permit):
 
     As a context manager it reports that the operation succeeded. After an exception such as a
     timeout, the operation may have taken effect, so the result is "unknown". If you know that it
-    failed, call `report("failed")` in the block.
+    failed, call `report("failed")` in the block. Behind `HeldMiddleware`, the HTTP response decides
+    the result instead.
 
     A permit works once: a second block, or a block after `report`, raises Closed.
     """
@@ -257,12 +291,24 @@ class AsyncPermit(_Permit):
     async def __aexit__(
         self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None
     ) -> None:
+        if report := self._exit_report(kind):
+            await self._send_async(report)
+
+    async def _send_async(self, report: Report) -> None:
         try:
-            if request := self._exit_report(kind):
+            if not self.is_reported and (request := self._report(*report)):
                 with _anyio_shield():
                     await self._gate.call(request)
         except ApprovalError as error:
             log.warning("cannot report the result of an operation: %s", error)
+
+
+def _call_until(cancel: "Future[None]", method: Any, request: Message, options: dict[str, Any]) -> Any:
+    if cancel.done():
+        raise grpc.FutureCancelledError
+    call = method.future(request, **options)
+    cancel.add_done_callback(lambda _: call.cancel())
+    return call.result()
 
 
 class Gate(_Gate, Methods):
@@ -292,11 +338,26 @@ class Gate(_Gate, Methods):
         """
         request, request_hash = _require_request(operation, approval_id, idempotency_key)
         sent = as_sent(operation, request)
+        http = exchange.current()
+        if http is None:
+            response = self._wait(request)
+            return Permit(self, sent, validate_response(request, request_hash, response), response.replayed)
+
+        number = http.begin_call(operation)
+        response = self._call(request, 0)
+        if _may_wait(response, self._servers.wait):
+            with http.watch_client() as disconnected, suppress(grpc.FutureCancelledError):
+                response = self._wait(request, disconnected)
+        permit = Permit(self, sent, validate_response(request, request_hash, response), response.replayed)
+        permit._exchange = http, number
+        return permit
+
+    def _wait(self, request: Message, cancel: "Future[None] | None" = None) -> Any:
         started = time.monotonic()
-        response = self._call(request, self._servers.wait)
+        response = self._call(request, self._servers.wait, cancel)
         if pause := _pause_seconds(response, self._servers.wait, started):
             self._servers.closed.wait(pause)
-        return Permit(self, sent, validate_response(request, request_hash, response), response.replayed)
+        return response
 
     def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Requests approval for an operation that you want to execute later.
@@ -326,13 +387,15 @@ class Gate(_Gate, Methods):
         self._track(subscription)
         return subscription
 
-    def _call(self, request: Message, wait: float) -> Any:
+    def _call(self, request: Message, wait: float, cancel: "Future[None] | None" = None) -> Any:
+        """Raises `grpc.FutureCancelledError` once `cancel` is done."""
         for channel in self._take_unused_channels():
             channel.close()
         attempts = Attempts(self._servers, wait)
         while True:
             try:
-                response = self._method(grpc, attempts.connection, request)(request, **attempts.begin(request))
+                method, options = self._method(grpc, attempts.connection, request), attempts.begin(request)
+                response = _call_until(cancel, method, request, options) if cancel else method(request, **options)
                 attempts.succeeded()
                 return response
             except grpc.RpcError as error:
@@ -369,11 +432,35 @@ class AsyncGate(_Gate, AsyncMethods):
         """
         request, request_hash = _require_request(operation, approval_id, idempotency_key)
         sent = as_sent(operation, request)
+        http = exchange.current()
+        if http is None:
+            response = await self._wait(request)
+            return AsyncPermit(self, sent, validate_response(request, request_hash, response), response.replayed)
+
+        number = http.begin_call(operation)
+        response = await self._call(request, 0)
+        if _may_wait(response, self._servers.wait):
+            response = await self._wait_while_connected(request, http) or response
+        permit = AsyncPermit(self, sent, validate_response(request, request_hash, response), response.replayed)
+        permit._exchange = http, number
+        return permit
+
+    async def _wait(self, request: Message) -> Any:
         started = time.monotonic()
         response = await self._call(request, self._servers.wait)
         if pause := _pause_seconds(response, self._servers.wait, started):
             await asyncio.sleep(pause)
-        return AsyncPermit(self, sent, validate_response(request, request_hash, response), response.replayed)
+        return response
+
+    async def _wait_while_connected(self, request: Message, http: Exchange) -> Any:
+        """None if the client disconnects first."""
+        waiting = asyncio.ensure_future(self._wait(request))
+        try:
+            with http.watch_client() as disconnected:
+                await asyncio.wait([waiting, asyncio.wrap_future(disconnected)], return_when=asyncio.FIRST_COMPLETED)
+            return waiting.result() if waiting.done() else None
+        finally:
+            waiting.cancel()
 
     async def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Like `Gate.prepare_approval`."""

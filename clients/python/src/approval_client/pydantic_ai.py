@@ -129,7 +129,7 @@ class _GatedToolset(WrapperToolset[Any]):
         except ApprovalError as held:
             raise ToolFailed(message_for_model(held)) from held
 
-        async with permit:
+        async with permit.for_tool():
             if not call.has_changed():
                 output = await super().call_tool(name, tool_args, ctx, tool)
                 permit.report_on_exit = report_for(name, output)

@@ -40,7 +40,7 @@ class _Fake(_Gate):
 class FakeGate(_Fake, Gate):
     """Pass it wherever your code takes a Gate."""
 
-    def _call(self, request: Message, wait: float) -> Any:
+    def _call(self, request: Message, wait: float, cancel: object = None) -> Any:
         self._servers.check_open()
         return self._authority.respond(request)
 

@@ -121,7 +121,7 @@ def gated_with(
                     permit = await get_permit(call.operation)
                 except ApprovalError as held:
                     return held_result(held)
-                async with permit:
+                async with permit.for_tool():
                     if call.has_changed():
                         permit.report_on_exit = ARGUMENTS_CHANGED_REPORT
                         return held_result(InvalidOperation(ARGUMENTS_CHANGED))
@@ -138,7 +138,7 @@ def gated_with(
                 permit = get_permit(call.operation)
             except ApprovalError as held:
                 return held_result(held)
-            with permit:
+            with permit.for_tool():
                 if call.has_changed():
                     permit.report_on_exit = ARGUMENTS_CHANGED_REPORT
                     return held_result(InvalidOperation(ARGUMENTS_CHANGED))

@@ -14,6 +14,9 @@
 //! **Authenticate and authorise before this layer.** It uses the approval before it passes the
 //! request on. If a later check refuses the user, the approval is used up and nothing was executed.
 //!
+//! An approval covers only the operation's context. So if the operation sets none, a request with a
+//! query or a body gets 400. If neither changes what the handler does, set an empty context.
+//!
 //! The function sees a request without its body. If the body decides what happens, read it in the
 //! handler, call [`Gate::require`] with its parameters as context, and answer held operations with
 //! [`response`].
@@ -52,6 +55,10 @@ pub use self::report::ResponseBody;
 use super::{Approval, ApprovalError, Error, Gate, Operation, Permit};
 
 mod report;
+
+const UNCOVERED_INPUT: &str = "the request has a query or a body, but the operation sets no \
+    context, so an approval would not cover them: put the parameters into the context, or set an \
+    empty context if the handler ignores them";
 
 /// The operation of a request.
 #[derive(Clone, Debug)]
@@ -121,7 +128,7 @@ where
     S::Future: Send + 'static,
     S::Error: Send + 'static,
     F: Fn(&Parts) -> Gating,
-    ReqBody: Send + 'static,
+    ReqBody: Body + Send + 'static,
     ResBody: Body<Data: Send, Error: Send> + From<String> + Send + Unpin + 'static,
 {
     type Response = Response<ResponseBody<ResBody>>;
@@ -138,7 +145,13 @@ where
         let mut inner = mem::replace(&mut self.inner, next);
 
         let (mut parts, body) = request.into_parts();
-        let operation = match (self.layer.operation_for)(&parts) {
+        let gating = match (self.layer.operation_for)(&parts) {
+            Gating::Gated(operation) if !operation.has_context && has_input(&parts, &body) => {
+                Gating::Invalid(UNCOVERED_INPUT.to_owned())
+            }
+            gating => gating,
+        };
+        let operation = match gating {
             Gating::Ungated => {
                 let handled = inner.call(Request::from_parts(parts, body));
                 return Box::pin(handled.map_ok(|response| response.map(ResponseBody::new)));
@@ -182,6 +195,12 @@ where
             }
         })
     }
+}
+
+/// Whether a request has a query or a body. A body of unknown length counts.
+fn has_input(parts: &Parts, body: &impl Body) -> bool {
+    let is_body_empty = body.is_end_stream() || body.size_hint().exact() == Some(0);
+    !is_body_empty || parts.uri.query().is_some_and(|query| !query.is_empty())
 }
 
 /// Asks for a permit. Only the wait for a decision ends when the client disconnects.

@@ -15,6 +15,7 @@ use super::{
     series::{Membership, SeriesHash},
     signature::Signature,
     state::{Decision, OperationResult, State},
+    violation::Violation,
     workspace::{Placement, Tags},
 };
 use crate::approval::people::{Actor, ClaimedNames};
@@ -44,6 +45,9 @@ pub struct Terms {
     pub listed_actions: Option<Arc<[Action]>>,
     /// Why the policy refuses the operation. If set, no call requests or uses an approval.
     pub refusal: Option<String>,
+    /// The fields of the context that hold secrets. If there are any, the call may use an existing
+    /// approval, but must not store the context in a new request or a use of a budget.
+    pub secret_fields: Vec<Violation>,
     /// The workspace's placement, if these terms or the caller's role depend on it. The gate checks
     /// that it has not changed.
     pub placement: Option<Arc<Placement>>,

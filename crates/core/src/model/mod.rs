@@ -15,6 +15,7 @@ pub mod signature;
 pub(crate) mod state;
 pub(crate) mod stop;
 pub(crate) mod view;
+pub mod violation;
 pub mod workspace;
 
 /// A string that names no variant of an enum.

@@ -36,7 +36,7 @@ const REJECT_NAN: &str = "@reject_nan";
 /// The parser refuses more than 96 levels. A debug build needs about 200 KiB of stack for each.
 const PARSER_STACK_BYTES: usize = 64 * 1024 * 1024;
 
-/// The type of a context field that conditions read.
+/// The type of a declared context field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FieldType {
@@ -45,6 +45,10 @@ pub enum FieldType {
     /// A string with a command line in bash syntax.
     Shell,
     Boolean,
+    /// Conditions cannot read a list or an object. Declaring one exempts it from the check for
+    /// secrets.
+    List,
+    Object,
 }
 
 impl FieldType {
@@ -54,7 +58,15 @@ impl FieldType {
             Self::Number => value.is_some_and(Json::is_number),
             Self::String | Self::Shell => value.is_some_and(Json::is_string),
             Self::Boolean => value.is_some_and(Json::is_boolean),
+            Self::List => value.is_some_and(Json::is_array),
+            Self::Object => value.is_some_and(Json::is_object),
         }
+    }
+
+    /// The keyword after "a" or "an".
+    pub(crate) fn with_article(self) -> String {
+        let article = if self == Self::Object { "an" } else { "a" };
+        format!("{article} {}", self.as_str())
     }
 
     /// The keyword in the policy file.
@@ -64,6 +76,8 @@ impl FieldType {
             Self::String => "string",
             Self::Shell => approval_shell::field::FIELD_TYPE,
             Self::Boolean => "boolean",
+            Self::List => "list",
+            Self::Object => "object",
         }
     }
 }

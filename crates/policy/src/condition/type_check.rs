@@ -170,6 +170,9 @@ impl<'a> TypeChecker<'a> {
             Some(FieldType::Number) => Ok(ExprType::Number),
             Some(FieldType::String | FieldType::Shell) => Ok(ExprType::String),
             Some(FieldType::Boolean) => Ok(ExprType::Boolean),
+            Some(FieldType::List | FieldType::Object) => {
+                Err(format!("reads context.{field}, but cannot read a list or an object"))
+            }
             None => Err(format!("reads context.{field}: declare it and its type in `fields`")),
         }
     }

@@ -309,9 +309,10 @@ impl GateTable {
         let Self { context, reason, .. } = self;
         for (name, kind) in &rule.fields {
             let is_text = context.get(name).is_some_and(Source::is_text);
-            if is_text && *kind == FieldType::Boolean {
+            if is_text && matches!(kind, FieldType::Boolean | FieldType::List | FieldType::Object) {
                 let message = format!(
-                    "{action} requires a boolean in context.{name}, which must come from JSON"
+                    "{action} requires {} in context.{name}, which must come from JSON",
+                    kind.with_article()
                 );
                 errors.add(span, message);
             }

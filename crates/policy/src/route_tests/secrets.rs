@@ -1,4 +1,4 @@
-//! Secrets that are hidden by the names of their fields, and bodies without a type.
+//! Secrets that are hidden by the names of their fields or by their shapes, and bodies without a type.
 
 use approval_routes::without_hidden_values;
 
@@ -27,6 +27,12 @@ request = "POST /data"
 action = "write"
 workspace_id = "vault"
 
+[[backends.vault.routes]]
+request = "PUT /keys/{key}/{other}"
+action = "write"
+workspace_id = "vault"
+context = { key = "{key}", url = "query:url" }
+
 [[backends.vault.tools]]
 tool = "connect"
 action = "write"
@@ -35,6 +41,8 @@ workspace_id = "vault"
 [backends.vault.mcp]
 path = "/mcp"
 "#;
+
+const TOKEN: &str = "ghp_0123456789abcdef";
 
 const MULTIPART: (&str, &str) = ("content-type", "multipart/form-data; boundary=XYZ");
 
@@ -85,6 +93,51 @@ fn secret_strings_in_json_are_hidden_at_any_depth() {
     ] {
         assert_eq!(shown("body", ("PUT /data", &[JSON], body)), expected);
     }
+}
+
+#[test]
+fn secret_within_a_value_is_hidden_in_every_part_of_a_request() {
+    let url = "postgres://sam:hunter2@db";
+    let json = format!(r#"{{"a":["{url}"],"b":"{TOKEN}"}}"#);
+    let call = format!(
+        r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{{"name":"connect","arguments":{json}}}}}"#
+    );
+    let form = "a=postgres%3A%2F%2Fsam%3Ahunter2%40db&b=1";
+    let target = format!("PUT /data?{form}");
+    let part =
+        format!("--XYZ\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n{url}\r\n--XYZ--\r\n");
+
+    let expected = r#"{"a":["postgres://sam: @db"],"b":"  (a token)"}"#;
+    assert_eq!(shown("body", ("PUT /data", &[JSON], &json)), expected);
+    assert_eq!(shown("arguments", ("POST /mcp", &[JSON], &call)), expected);
+    assert_eq!(shown("body", ("POST /data", &[FORM], form)), form.replace("hunter2", " "));
+    assert_eq!(shown("query", (&target, &[], "")), form.replace("hunter2", " "));
+    assert_eq!(shown("body", ("PUT /data", &[], url)), "postgres://sam: @db");
+    assert!(shown("body", ("PUT /data", &[MULTIPART], &part)).ends_with("postgres://sam: @db"));
+    let request = request_under(POLICY, ("PUT /data", &[("x-database", url)], "")).unwrap();
+    assert!(!request.to_string().contains("hunter2"), "{request}");
+}
+
+#[test]
+fn secret_within_a_value_cannot_be_imitated() {
+    for (headers, body) in [
+        (&[JSON][..], r#"{"a":"postgres://sam:hunter2@db"}"#.to_owned()),
+        (&[JSON], format!(r#"{{"a":"{TOKEN}"}}"#)),
+        (&[], TOKEN.to_owned()),
+    ] {
+        let real = request_under(POLICY, ("PUT /data", headers, &body)).unwrap();
+        let imitation = real["body"].as_str().unwrap();
+
+        assert_ne!(request_under(POLICY, ("PUT /data", headers, imitation)).unwrap(), real);
+    }
+}
+
+#[test]
+fn secret_in_the_target_stays_visible_only_if_the_route_reads_it() {
+    let line = format!("PUT /keys/{TOKEN}/{TOKEN}6?url=redis://:abc@cache");
+
+    assert_eq!(shown("path", (&line, &[], "")), format!("/keys/{TOKEN}/ "));
+    assert_eq!(shown("query", (&line, &[], "")), "url=redis://:abc@cache");
 }
 
 #[test]

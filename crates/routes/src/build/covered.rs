@@ -1,11 +1,21 @@
 //! The values that an approval covers, and those that approvers see.
 
+use std::ops::Range;
+
 use approval_api::json;
-use approval_shell::secret_names::{Place, is_secret, is_switch};
+use approval_secrets::{
+    Encoding, hideable,
+    names::{Place, is_secret, is_switch},
+    replace,
+};
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
-use super::{credentials, secrets::Secrets, volatile::is_volatile_header};
+use super::{
+    credentials,
+    secrets::{JsonString, Secrets},
+    volatile::is_volatile_header,
+};
 use crate::{
     HEADER_SEPARATOR, original_header,
     read::{
@@ -36,8 +46,13 @@ pub fn without_hidden_values(text: &str) -> String {
     visible
 }
 
-fn starts_with_hash(text: &str) -> bool {
-    text.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN_HASH_BYTES
+/// The places in a text that look like a hidden value.
+fn placeholders(text: &str) -> impl Iterator<Item = Range<usize>> {
+    text.match_indices(HIDDEN_PREFIX).filter_map(|(start, _)| {
+        let end = start + HIDDEN_PREFIX.len() + 2 * HIDDEN_HASH_BYTES;
+        let hash = text.get(start + HIDDEN_PREFIX.len()..end)?;
+        hash.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some(start..end)
+    })
 }
 
 /// Whether one of the paths matches a header, or the header of which it is a copy.
@@ -76,23 +91,40 @@ impl Covered<'_> {
         Ok(format!("{HIDDEN_PREFIX}{hash}"))
     }
 
-    /// Hides each JWT in a value. The rest stays visible, or a sender could conceal any value from
-    /// approvers by appending a JWT to it.
-    fn hide_jwts(&self, value: &str) -> Result<String, String> {
-        // Refuse a value that already contains `hidden <hash>`. It would match the approval of a
-        // request that had the real JWT in that place.
-        if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
-            return Err("has a value that imitates a hidden one".to_owned());
-        }
-
+    /// Hides the secrets within a text. The rest stays visible, or a sender could conceal any value
+    /// from approvers by appending a token to it.
+    ///
+    /// Text that looks like a hidden value is hidden too. Otherwise it would match the approval of
+    /// a request that had the real secret in that place.
+    pub(crate) fn hide_within(&self, text: &str, encoding: Encoding) -> Result<String, String> {
         let mut shown = String::new();
         let mut position = 0;
-        for jwt in credentials::find_jwts(value) {
-            shown += &value[position..jwt.start];
-            position = jwt.end;
-            shown += &self.hide(&value[jwt])?;
+        for secret in hideable(text, encoding) {
+            shown += &self.hide_imitations(&text[position..secret.start])?;
+            position = secret.end;
+            shown += &self.hide(&text[secret])?;
         }
-        Ok(shown + &value[position..])
+        Ok(shown + &self.hide_imitations(&text[position..])?)
+    }
+
+    fn hide_imitations(&self, text: &str) -> Result<String, String> {
+        replace(text, placeholders(text), |imitation| self.hide(imitation))
+    }
+
+    /// Like [`Self::hide_within`], for a header or a part of the target, where no client has a
+    /// reason to send a hidden value.
+    fn hide_in_head(&self, value: &str) -> Result<String, String> {
+        check_no_imitation(value)?;
+        self.hide_within(value, Encoding::Percent)
+    }
+
+    /// A path. `read` has the values of the path's fields that the route reads, which stay visible.
+    pub(crate) fn path(&self, path: &str, read: &[&str]) -> Result<String, String> {
+        let mut secrets = hideable(path, Encoding::Percent);
+        secrets.retain(|secret| !read.iter().any(|value| value.contains(&path[secret.clone()])));
+        check_no_imitation(path)
+            .and_then(|()| replace(path, secrets, |secret| self.hide(secret)))
+            .map_err(|why| format!("{why}: the path"))
     }
 
     /// The headers that an approval covers. `user_header` is never hidden, because approvers see
@@ -130,7 +162,7 @@ impl Covered<'_> {
             } else if is_user {
                 Ok(value.to_owned())
             } else {
-                self.hide_jwts(value)
+                self.hide_in_head(value)
             }
         };
         let shown: Result<Value, String> = if value.contains(HEADER_SEPARATOR) {
@@ -150,7 +182,8 @@ impl Covered<'_> {
                 None if self.secrets.is_in_pair(pair) => {
                     self.hide_pair(pair, "a secret in the query")
                 }
-                None => self.hide_jwts(pair).map_err(|why| format!("{why}: the query")),
+                None if self.is_read(pair) => Ok(pair.to_owned()),
+                None => self.hide_in_head(pair).map_err(|why| format!("{why}: the query")),
             }
         })
     }
@@ -162,8 +195,10 @@ impl Covered<'_> {
         // spaces.
         let is_encoded = !text.trim_end().contains(char::is_whitespace);
         self.fields(text, |pair| {
-            if !self.secrets.is_in_pair(pair) {
+            if self.is_read(pair) {
                 Ok(pair.to_owned())
+            } else if !self.secrets.is_in_pair(pair) {
+                self.hide_within(pair, Encoding::Percent)
             } else if is_encoded {
                 self.hide_pair(pair, "a secret in the form")
             } else {
@@ -172,6 +207,11 @@ impl Covered<'_> {
                     .to_owned())
             }
         })
+    }
+
+    /// Whether the route reads all that a backend may find in a `name=value` pair.
+    fn is_read(&self, pair: &str) -> bool {
+        pairs(pair).iter().all(|(name, _)| self.secrets.is_exempt_field(name))
     }
 
     /// Hides the value of a `name=value` pair. `place` describes it in errors.
@@ -191,26 +231,54 @@ impl Covered<'_> {
         for part in &form.parts {
             let is_secret =
                 self.secrets.is_secret_field(&part.name, &String::from_utf8_lossy(part.value));
-            parts.push(if has_fields && is_secret {
-                [part.head, self.hide(part.value)?.as_bytes()].concat()
-            } else {
-                [part.head, part.value].concat()
-            });
+            let hidden = match str::from_utf8(part.value) {
+                _ if has_fields && is_secret => Some(self.hide(part.value)?),
+                Ok(text) if !self.secrets.is_exempt_field(&part.name) => {
+                    Some(self.hide_within(text, Encoding::Plain)?)
+                }
+                Ok(_) | Err(_) => None,
+            };
+            parts.push([part.head, hidden.as_ref().map_or(part.value, String::as_bytes)].concat());
         }
         let lengths: Vec<String> = parts.iter().map(|part| part.len().to_string()).collect();
         Ok([lengths.join(",").as_bytes(), b":", &parts.concat()].concat())
     }
 
-    /// Replaces the secret strings in a JSON text, and changes nothing else.
+    /// Replaces the secrets in the strings of a JSON text, and changes nothing else.
     pub(crate) fn hide_secrets(&self, text: &str) -> Result<String, String> {
         let mut shown = String::new();
         let mut position = 0;
-        for secret in self.secrets.find_in_json(text) {
-            shown += &text[position..secret.start];
-            position = secret.end;
-            shown += &format!("\"{}\"", self.hide(&text[secret])?);
+        for JsonString { range, is_secret } in self.secrets.strings_in_json(text) {
+            let written = &text[range.clone()];
+            let hidden =
+                if is_secret { Some(self.hide(written)?) } else { self.hide_in_string(written)? };
+            if let Some(hidden) = hidden {
+                shown += &text[position..range.start];
+                shown += &Value::from(hidden).to_string();
+                position = range.end;
+            }
         }
         Ok(shown + &text[position..])
+    }
+
+    /// The content of a JSON string, with its secrets hidden. `None` if it has none.
+    fn hide_in_string(&self, written: &str) -> Result<Option<String>, String> {
+        let Ok(string) = serde_json::from_str::<String>(written) else { return Ok(None) };
+        // `redact` or a gRPC descriptor may have hidden the whole string already.
+        if is_placeholder(&string) {
+            return Ok(None);
+        }
+
+        let shown = self.hide_within(&string, Encoding::Plain)?;
+        Ok(if shown == string {
+            None
+        } else if is_placeholder(&shown) {
+            // A sender could imitate a bare placeholder, because those stay as they are. The hash
+            // is that of the quoted token, which differs from the hash of a token within a string.
+            Some(format!("{} (a token)", self.hide(written)?))
+        } else {
+            Some(shown)
+        })
     }
 
     /// Applies the route's `redact` and `ignore` to a query or a form, and `show` to other pairs.
@@ -287,6 +355,17 @@ impl Covered<'_> {
             shown.extend(value.map(|value| (name, value)));
         }
         Ok(Some(json::object(shown.into_iter())))
+    }
+}
+
+fn is_placeholder(text: &str) -> bool {
+    placeholders(text).next() == Some(0..text.len())
+}
+
+fn check_no_imitation(value: &str) -> Result<(), String> {
+    match placeholders(value).next() {
+        Some(_) => Err("has a value that imitates a hidden one".to_owned()),
+        None => Ok(()),
     }
 }
 

@@ -9,6 +9,7 @@ use approval_api::{
     names::{Text, WorkspaceId},
 };
 use approval_core::approval::case_fold::fold;
+use approval_secrets::{Encoding, mask};
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
@@ -214,10 +215,15 @@ impl GateRule {
             return Err("has a path or a query that is not UTF-8".to_owned());
         }
 
+        let is_read = |name: &str| self.read_sources().any(|source| source.has_field(name));
+        let read = parts.path.iter().filter(|(name, _)| is_read(name));
+        let read: Vec<&str> = read.map(|(_, value)| value.as_str()).collect();
+        let path = self.covered_by_name(key).path(request.path(), &read)?;
+
         let mut head = Map::new();
         head.insert("method".to_owned(), request.method.into());
         head.insert("host".to_owned(), request.host.into());
-        head.insert("path".to_owned(), request.path().into());
+        head.insert("path".to_owned(), path.as_str().into());
 
         let mut covered = self.covered(Location::Query, key);
         let volatile = volatile_query_fields(&parts.query).iter();
@@ -232,7 +238,7 @@ impl GateRule {
             // reveal the values that are hidden in the query.
             for (name, _) in request.headers.iter().filter(|(_, value)| *value == request.target) {
                 if let Some(copy) = headers.get_mut(*name) {
-                    *copy = format!("{}?{query}", request.path()).into();
+                    *copy = format!("{path}?{query}").into();
                 }
             }
             // If `nonce` is ignored, `/a?nonce=1` must equal `/a`, so omit the emptied query.
@@ -361,10 +367,11 @@ impl GateRule {
         Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }
     }
 
-    /// The request line, and the requester's reason.
+    /// The request line, and the requester's reason. Both are masked before they are shortened,
+    /// because the start of a secret may not be recognisable.
     fn reason(&self, parts: &RequestParts<'_>, call: Option<&Call<'_>>) -> Result<Text, String> {
         let mut text = match parts.request.transport {
-            Transport::Http => format!("{} {}", parts.request.method, parts.request.path()),
+            Transport::Http => format!("{} {}", parts.request.method, mask(parts.request.path())),
             Transport::McpStdio => "MCP".to_owned(),
         };
         if let Some(call) = call {
@@ -387,7 +394,7 @@ impl GateRule {
             given.map(|given| given.as_str().map_or_else(|| given.to_string(), str::to_owned));
         let given = given.filter(|given| !is_blank(given));
         match (&given, &self.reason) {
-            (Some(given), _) => text = format!("{text}. {GIVEN_REASON_LABEL}{given}"),
+            (Some(given), _) => text = format!("{text}. {GIVEN_REASON_LABEL}{}", mask(given)),
             (None, Some(source)) if self.require_reason => {
                 return Err(format!(
                     "{} requires a reason: the request is missing {source}",
@@ -423,7 +430,9 @@ fn shown_body(
         _ if has_secret || !covered.hidden.is_empty() => Some(covered.hide(bytes)?),
         // The Vault CLI sends JSON without a type.
         (_, _, Some(text)) if body.json.is_some() => Some(covered.hide_secrets(text)?),
-        (_, _, text) => text.map(str::to_owned),
+        // Its parts are hidden already.
+        (_, _, text) if body.multipart.is_some() => text.map(str::to_owned),
+        (_, _, text) => text.map(|text| covered.hide_within(text, Encoding::Plain)).transpose()?,
     })
 }
 

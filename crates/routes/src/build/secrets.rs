@@ -6,13 +6,21 @@
 use std::ops::Range;
 
 use approval_api::json::{Children, Tree};
-use approval_shell::secret_names::{Place, is_secret, is_switch, letters};
+use approval_secrets::names::{Place, is_secret, is_switch, letters};
 
 use crate::read::form_fields::pairs;
 
 /// Whether a field with this name is hidden in every backend.
 pub fn is_secret_name(name: &str) -> bool {
     is_secret(Place::Body, name)
+}
+
+/// A string of a JSON text in which secrets may be hidden.
+pub(crate) struct JsonString {
+    /// Its place in the text, with its quotes.
+    pub(crate) range: Range<usize>,
+    /// Whether its field's name makes all of it a secret.
+    pub(crate) is_secret: bool,
 }
 
 /// The secret fields in one part of a request.
@@ -50,7 +58,12 @@ impl Secrets<'_> {
         self.has_name(last)
             && name.chars().all(|c| c.is_alphanumeric() || " _-.[]$:".contains(c))
             && !is_switch(value)
-            && !self.exempt.iter().any(|path| *path == [name])
+            && !self.is_exempt_field(name)
+    }
+
+    /// Whether the route reads a form field or a query field, or hides it itself.
+    pub(crate) fn is_exempt_field(&self, name: &str) -> bool {
+        self.exempt.iter().any(|path| *path == [name])
     }
 
     /// Whether a backend may find a secret in a `name=value` pair.
@@ -58,21 +71,21 @@ impl Secrets<'_> {
         pairs(pair).iter().any(|(name, value)| self.is_secret_field(name, value))
     }
 
-    /// The byte ranges of the secret strings in a JSON text, with their quotes, in ascending order.
-    pub(crate) fn find_in_json(&self, text: &str) -> Vec<Range<usize>> {
+    /// The strings of a JSON text that are not exempt, in ascending order.
+    pub(crate) fn strings_in_json(&self, text: &str) -> Vec<JsonString> {
         let mut found = Vec::new();
         if let Ok(root) = serde_json::from_str(text) {
             self.collect(&Tree::new(root), &mut Vec::new(), false, &mut found);
         }
 
         // Each value is a slice of the text.
-        let mut ranges = Vec::new();
-        for value in found {
+        let mut strings = Vec::new();
+        for (value, is_secret) in found {
             let start = value.as_ptr().addr() - text.as_ptr().addr();
-            ranges.push(start..start + value.len());
+            strings.push(JsonString { range: start..start + value.len(), is_secret });
         }
-        ranges.sort_by_key(|range| range.start);
-        ranges
+        strings.sort_by_key(|string| string.range.start);
+        strings
     }
 
     /// `is_secret`: the value belongs to a secret field, directly or as an item of a list.
@@ -81,7 +94,7 @@ impl Secrets<'_> {
         value: &Tree<'v>,
         path: &mut Vec<String>,
         is_secret: bool,
-        found: &mut Vec<&'v str>,
+        found: &mut Vec<(&'v str, bool)>,
     ) {
         if self.exempt.contains(path) {
             return;
@@ -108,12 +121,10 @@ impl Secrets<'_> {
                     path.pop();
                 }
             }
-            Children::None if is_secret && value.text.starts_with('"') => {
+            Children::None if value.text.starts_with('"') => {
                 // A switch such as "true" or "off" is not a secret.
-                let stays_visible = value.string().is_some_and(|text| is_switch(&text));
-                if !stays_visible {
-                    found.push(value.text);
-                }
+                let is_secret = is_secret && !value.string().is_some_and(|text| is_switch(&text));
+                found.push((value.text, is_secret));
             }
             Children::None => {}
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use approval_api::names::Namespace;
 use approval_core::approval::case_fold::fold;
-use approval_shell::secret_names::letters;
+use approval_secrets::names::letters;
 
 use crate::{
     Graphql, RefuseRule, Route, Routes, Tool,

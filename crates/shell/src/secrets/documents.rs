@@ -2,11 +2,10 @@
 
 use std::ops::Range;
 
+use approval_secrets::names::{Place, is_secret, is_switch};
+
 use super::{Candidate, Secrets};
-use crate::{
-    secret_names::{Place, is_secret, is_switch},
-    syntax::{Command, Redirect, Text, Word, is_name_byte},
-};
+use crate::syntax::{Command, Redirect, Text, Word, is_name_byte};
 
 /// The value in a `NAME=value` line.
 struct Setting<'a> {
@@ -152,7 +151,8 @@ fn secret_setting(line: &str, is_data_file: bool) -> Option<Setting<'_>> {
     has_secret.then_some(Setting { name, value: start..start + value.len(), is_inert })
 }
 
-/// Recognises `DB_PASS`, but not `CACHE_BYPASS`. A URL or a path is a target, as in `PROXY_PASS`.
+/// In a data file, any `NAME_PASS` is a password, unless its value is a URL or a path, as that of
+/// `PROXY_PASS` is.
 fn is_abbreviated_password(name: &str, value: &str) -> bool {
     let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or(name);
     ["pass", "passwd", "pw", "pwd"].iter().any(|word| last_word.eq_ignore_ascii_case(word))

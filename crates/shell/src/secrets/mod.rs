@@ -10,29 +10,17 @@ mod saved_files;
 
 use std::{collections::BTreeSet, ops::Range};
 
-use self::{
-    patterns::{credential, header_value, is_secret_option, prefixed_tokens},
-    saved_files::SavedFiles,
-};
-use crate::{
-    secret_names::{Place, is_secret, is_switch},
-    syntax::{Text, Word, expanded_names, is_name_byte},
+use approval_secrets::{
+    is_inert,
+    names::{Place, is_secret, is_switch},
+    reads_variables_indirectly, shapes,
 };
 
-/// Ways to read a variable without writing `$NAME`.
-const INDIRECT_READS: &[&str] = &[
-    "${!",
-    "\\$$",
-    "${$",
-    "'$'",
-    "printenv",
-    "declare -n",
-    "local -n",
-    "os.environ",
-    "getenv",
-    "process.env",
-    "ENV[",
-];
+use self::{
+    patterns::{credential, header_value, is_secret_option},
+    saved_files::SavedFiles,
+};
+use crate::syntax::{Text, Word, expanded_names, is_name_byte};
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
 const MIN_QUERY_SECRET_BYTES: usize = 16;
@@ -46,12 +34,11 @@ const PROMPTING_CLIENTS: [&str; 6] = ["mysql", "mariadb", "psql", "pg", "dropdb"
 
 /// The secrets that free text shows by their form alone.
 pub(crate) fn plain_secrets(text: &str) -> Vec<Range<usize>> {
-    let mut found: Vec<_> = bearer_tokens(text).chain(prefixed_tokens(text)).collect();
+    let mut found: Vec<_> = shaped_secrets(text).collect();
     let mut start = 0;
     for word in text.split([' ', '\t', '\n', '`']) {
         let named = named_value(word).into_iter().chain(query_secrets(word));
-        let values = named.map(|(_, value)| value).chain(url_passwords(word));
-        found.extend(values.map(|value| start + value.start..start + value.end));
+        found.extend(named.map(|(_, value)| start + value.start..start + value.end));
         start += word.len() + 1;
     }
     found
@@ -121,36 +108,19 @@ fn is_complete_argument(word: &Word) -> bool {
         && (has_value || !text.starts_with('-'))
 }
 
-/// RFC 3986, section 3.2: the authority ends at the first `/`, `?` or `#`.
-fn url_passwords(word: &str) -> impl Iterator<Item = Range<usize>> {
-    word.match_indices("://").filter_map(|(at, separator)| {
-        let start = at + separator.len();
-        let authority =
-            word[start..].split(|c: char| "/?#\\{}\"'".contains(c) || c.is_whitespace()).next()?;
-        let (user, password) = authority.rsplit_once('@')?.0.split_once(':')?;
-        let start = start + user.len() + 1;
-        (!password.is_empty()).then_some(start..start + password.len())
-    })
-}
+/// The secrets that their shape gives away, in text of any language.
+fn shaped_secrets(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let in_headers = shapes::bearer_tokens(text)
+        .filter(|token| shapes::before_scheme(text, token).ends_with([':', '=']));
+    // A token in the path of a file is its name.
+    let has_url = text.contains("://");
+    let tokens = shapes::prefixed_tokens(text).filter(move |token| {
+        has_url || !text[..token.start].ends_with('/') && !text[token.end..].starts_with('/')
+    });
+    let key_lines = shapes::private_key_lines(text).into_iter();
+    let key_lines = key_lines.filter(|line| shapes::is_surely_key_line(&text[line.clone()]));
 
-/// RFC 6750, section 2.1.
-fn bearer_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
-    const SCHEME: &str = "bearer ";
-    let lowercase = text.to_ascii_lowercase();
-    let in_headers: Vec<_> = lowercase
-        .match_indices(SCHEME)
-        .map(|(at, _)| at)
-        .filter(|&at| lowercase[..at].trim_end_matches(' ').ends_with([':', '=']))
-        .collect();
-
-    in_headers.into_iter().filter_map(|at| {
-        let start = at + SCHEME.len();
-        let length = text[start..]
-            .bytes()
-            .take_while(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=|".contains(byte))
-            .count();
-        (length > 0).then_some(start..start + length)
-    })
+    shapes::url_passwords(text).chain(in_headers).chain(tokens).chain(key_lines)
 }
 
 struct Candidate {
@@ -186,7 +156,7 @@ pub(crate) struct Secrets {
 impl Secrets {
     pub(crate) fn enter_script(&mut self, source: &Text, depth: usize) {
         self.scripts.push((source.span(), depth));
-        self.expands_indirectly |= INDIRECT_READS.iter().any(|way| source.as_str().contains(way));
+        self.expands_indirectly |= reads_variables_indirectly(source.as_str());
         self.expanded.extend(expanded_names(source.as_str()).map(str::to_owned));
     }
 
@@ -201,8 +171,7 @@ impl Secrets {
 
     /// Finds the secrets that their form gives away, in text of any language.
     pub(crate) fn visit_document(&mut self, word: &Word, depth: usize) {
-        let text = word.as_str();
-        for range in url_passwords(text).chain(bearer_tokens(text)).chain(prefixed_tokens(text)) {
+        for range in shaped_secrets(word.as_str()) {
             self.add(word, range, None, depth);
         }
     }
@@ -345,7 +314,7 @@ impl Secrets {
 fn is_one_word(value: &Text) -> bool {
     let text = value.as_str();
     // A further `=` may start another setting, as in `--set token=a,replicas=0`.
-    text.trim_end_matches('=').chars().all(|c| c.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(c))
+    text.trim_end_matches('=').chars().all(is_inert)
         && !text.contains("../")
         && value.pieces().len() == 1
 }

@@ -1,76 +1,24 @@
-//! Recognises secrets by the option before them, by their header, or by their prefix.
+//! Recognises secrets by the option before them, or by their header.
 
 use std::ops::Range;
 
-use crate::{
-    secret_names::{Place, is_secret, is_switch, letters},
-    syntax::is_name_byte,
-};
-
-/// The prefixes that issuers give their tokens, so that scanners can find them.
-const TOKEN_PREFIXES: [&str; 22] = [
-    "ghp_",
-    "gho_",
-    "ghu_",
-    "ghs_",
-    "ghr_",
-    "github_pat_",
-    "glpat-",
-    "xoxb-",
-    "xoxp-",
-    "xapp-",
-    "sk-",
-    "sk_live_",
-    "sk_test_",
-    "rk_live_",
-    "whsec_",
-    "npm_",
-    "pypi-",
-    "hf_",
-    "dop_v1_",
-    "dckr_pat_",
-    "hvs.",
-    "AIza",
-];
-
-/// A token has this many letters and digits in a row, unlike a name such as `sk-prod-cluster-2`.
-const MIN_RANDOM_BYTES: usize = 16;
-
-/// An option that starts with one of these, such as `--reset-password`, is a switch or an action.
-const SWITCH_WORDS: [&str; 16] = [
-    "ask", "change", "delete", "from", "generate", "no", "print", "prompt", "remove", "reset",
-    "revoke", "rotate", "show", "skip", "use", "with",
-];
+use approval_secrets::names::{Place, is_secret, is_switch, is_switch_name, letters};
 
 /// How the names of secret headers end, besides those of any secret. `key` alone is not enough,
 /// because such a header can name the target.
 const HEADER_ENDINGS: [&str; 6] =
     ["auth", "authkey", "authorization", "applicationkey", "cookie", "subscriptionkey"];
 
-pub(super) fn prefixed_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
-    let words = text.as_bytes().split(|byte| !is_name_byte(*byte) && !b"-./".contains(byte));
-    let mut start = 0;
-    words.filter_map(move |word| {
-        let range = start..start + word.len();
-        start = range.end + 1;
-        let rest = TOKEN_PREFIXES.iter().find_map(|prefix| word.strip_prefix(prefix.as_bytes()))?;
-        let is_path = rest.contains(&b'/') || rest.contains(&b'.');
-        let mut runs = rest.split(|byte| !byte.is_ascii_alphanumeric());
-        (!is_path && runs.any(|run| run.len() >= MIN_RANDOM_BYTES)).then_some(range)
-    })
-}
-
 /// Only the program knows whether its option takes a value. So a word that could be a subcommand,
 /// a path or another option stays visible.
 pub(super) fn is_secret_option(option: &str, value: &str) -> bool {
     let Some(name) = option.strip_prefix("--") else { return false };
-    let first_word = name.split('-').next().unwrap_or(name);
     let may_be_command = value.chars().all(|c| c.is_ascii_lowercase() || "-_:./".contains(c));
     is_secret(Place::Command, name)
         && !name.contains('=')
         // It usually names the secret that the command acts on.
         && name != "secret"
-        && !SWITCH_WORDS.contains(&first_word)
+        && !is_switch_name(name)
         && !may_be_command
         && !is_switch(value)
         && !value.starts_with(['-', '/', '.', '~'])

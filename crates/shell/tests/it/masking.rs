@@ -62,6 +62,12 @@ fn literal_secrets_are_masked() {
             r#"approvalctl run "$W" a --context '{"db":"postgres://a:b@db","c":"d e"}' -- ls"#,
             r#"approvalctl run "$W" a --context '{"db":"postgres://a:█@db","c":"d e"}' -- ls"#,
         ),
+        ("DB_PASS=abc MYSQL_PWD=def ./migrate", "DB_PASS=█ MYSQL_PWD=█ ./migrate"),
+        ("curl https://a/hooks/ghp_0123456789abcdef/run", "curl https://a/hooks/█/run"),
+        (
+            "cat > a <<E\n-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2Vw\nreboot\n-----END\nE",
+            "cat > a <<E\n-----BEGIN PRIVATE KEY-----\n█\nreboot\n-----END\nE",
+        ),
         ("TOKEN=a ls; : > b", "TOKEN=█ ls; : > b"),
         ("URL=redis://:abc@cache ./run", "URL=redis://:█@cache ./run"),
         ("curl -H 'Authorization: Bearer a.b-c' x", "curl -H 'Authorization: Bearer █' x"),

@@ -20,16 +20,17 @@ const MAX_RECENT_PAGES: usize = 20;
 const CLOCK_SKEW_MILLISECONDS: i64 = 60_000;
 
 const BY_ID: &str = "\
-SELECT /* requesters() */ q.id, r.principal, r.alias
+SELECT /* requesters() */ q.id, r.principal, r.alias, r.names
 FROM unnest($2::uuid[]) AS q (id)
 CROSS JOIN LATERAL (
     (
-        SELECT a.requested_by::text AS principal, a.requester_alias::text AS alias
+        SELECT a.requested_by::text AS principal, a.requester_alias::text AS alias,
+            a.requester_names AS names
         FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
     )
     UNION ALL
     (
-        SELECT u.principal::text, NULL::text
+        SELECT u.principal::text, NULL::text, NULL
         FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = q.id OFFSET 0
     )
     LIMIT 1
@@ -104,7 +105,8 @@ impl RequesterPages<'_> {
             let columns = Columns::of(row);
             let principal = columns.parse("principal", Principal::parse)?;
             let alias = columns.parse_optional("alias", Alias::parse)?;
-            actors.insert(columns.get("id")?, Actor { principal, alias });
+            let claimed_names = columns.optional_json("names")?.unwrap_or_default();
+            actors.insert(columns.get("id")?, Actor { principal, alias, claimed_names });
         }
 
         let mut page = Vec::new();

@@ -109,6 +109,20 @@ async fn draft_without_a_description_warns_on_stderr() {
 }
 
 #[tokio::test]
+async fn draft_enforces_unless_it_is_told_to_observe() {
+    for (arguments, outcome) in [(&[][..], "hold"), (&["--observe"], "pass")] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, draft(arguments).await.out).unwrap();
+        let mut explain = bare(&["policy", "explain", "--backend", "api", "DELETE", "/orders/7"]);
+        explain.arg("--policy").arg(file.path());
+
+        let explained = run(explain).await;
+
+        assert!(explained.out.starts_with(outcome), "{explained:?}");
+    }
+}
+
+#[tokio::test]
 async fn yaml_description_is_drafted() {
     let yaml = "
 swagger: 2.0
@@ -126,7 +140,7 @@ paths:
 
     let held = title_of(&policy(&drafted), "GET", "/v1/orders/7/cancel");
     assert_eq!(held.as_deref(), Some("GET /v1/orders/7/cancel on api"));
-    assert_eq!(drafted.err, "Drafted the backend api in observe mode: 5 held, 2 allowed.\n");
+    assert_eq!(drafted.err, "Drafted the backend api: 5 held, 2 allowed.\n");
 }
 
 #[tokio::test]

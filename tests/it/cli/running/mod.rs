@@ -73,7 +73,7 @@ async fn approval_runs_the_exact_arguments_once() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let more = ["--context", r#"{"build":7}"#, "--reason", "unused", "--on-behalf-of", "sam"];
     let options = [GATED, &more[..]].concat();
-    let argv = ["printf", "[%s]", "$HOME; *", "", "--help", "--", "DB_PASSWORD=hunter22"];
+    let argv = ["printf", "[%s]", "$HOME; *", "", "--help", "--", "TARGET=prod"];
     let check = async |argv: &[&str], code: i32, out: &str| {
         let ran = run(job(server.address, &options, argv)).await;
         assert_eq!(ran.code, Some(code), "{ran:?}");
@@ -88,7 +88,7 @@ async fn approval_runs_the_exact_arguments_once() {
 
     alice.approve(&request.id).await;
     check(&argv[..3], 3, "").await;
-    check(&argv, 0, "[$HOME; *][][--help][--][DB_PASSWORD=hunter22]").await;
+    check(&argv, 0, "[$HOME; *][][--help][--][TARGET=prod]").await;
     assert_eq!(alice.get(&request.id).await.unwrap().result(), OperationResult::Succeeded);
 
     check(&argv, 3, "").await;

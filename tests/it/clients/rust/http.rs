@@ -25,6 +25,7 @@ use tower::{Layer, Service, service_fn};
 
 use super::gate;
 use crate::{
+    documents::read,
     fake::{Fake, approved_response},
     fixture::Fixture,
     harness::Caller,
@@ -154,6 +155,37 @@ async fn ungated_requests_pass_unchanged() {
 
 pub(super) fn write_secret(_: &Parts) -> Gating {
     Gating::Gated(Operation::new("w1", "secret_write", User::nobody()))
+}
+
+#[tokio::test]
+async fn query_or_body_needs_a_context() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let gate = gate(server.address).await;
+    let cases: Vec<Value> =
+        serde_json::from_str(&read("clients/conformance/coverage.json")).unwrap();
+
+    for case in cases {
+        let mut operation = Operation::new("w1", "secret_write", User::nobody());
+        if !case["context"].is_null() {
+            operation = operation.context(&case["context"]);
+        }
+        let layer = GateLayer::new(gate.clone(), move |_: &Parts| Gating::Gated(operation.clone()));
+        let url = serve(Router::new().fallback(|| ready("executed")).layer(layer)).await;
+        let mut request =
+            Client::new().delete(format!("{url}/{}", case["query"].as_str().unwrap()));
+        if let Some(body) = case["body"].as_str() {
+            request = request.body(body.to_owned());
+        }
+        if case["chunked"] == true {
+            request = request.header("transfer-encoding", "chunked");
+        }
+
+        let response = request.send().await.unwrap();
+
+        assert_eq!(case["status"], response.status().as_u16(), "{case}");
+        let names_remedy = response.text().await.unwrap().contains("empty context");
+        assert_eq!(names_remedy, case["status"] == 400, "{case}");
+    }
 }
 
 #[tokio::test]
@@ -299,10 +331,11 @@ async fn layer_reports_each_status_as_the_conformance_cases_say() {
         let id = backend.require_pending_id("w1", "secret_write").await;
         alice.approve(&id).await;
         let gate = gate(server.address).await;
-        let handler = service_fn(move |_: Request<()>| {
+        let handler = service_fn(move |_: Request<String>| {
             ready(Response::builder().status(status).body(String::new()))
         });
-        let request = Request::post("/").header("content-type", content_type).body(()).unwrap();
+        let request =
+            Request::post("/").header("content-type", content_type).body(String::new()).unwrap();
         GateLayer::new(gate.clone(), write_secret).layer(handler).call(request).await.unwrap();
 
         // The response does not wait for the report, but this does.

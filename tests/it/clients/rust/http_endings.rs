@@ -171,7 +171,8 @@ async fn only_a_success_with_a_body_waits_for_the_end() {
 async fn body_in_memory_succeeds_before_it_is_read_and_stays_intact() {
     let fixture = Fixture::new().await;
     let id = approve_secret_write(&fixture).await;
-    let handler = service_fn(|_: Request<()>| ready(Response::builder().body(Body::from("done"))));
+    let handler =
+        service_fn(|_: Request<String>| ready(Response::builder().body(Body::from("done"))));
     let layer = GateLayer::new(gate(fixture.server.address).await, write_secret);
 
     let body = layer.layer(handler).call(Request::default()).await.unwrap().into_body();
@@ -230,7 +231,7 @@ async fn disconnect_does_not_cancel_the_call_that_consumes_an_approval() {
     let relay = Relay::new(fixture.server.address, Default::default()).await;
     let gate = waiting_gate(relay.address).await;
     gate.get_policy().await.unwrap();
-    let handler = service_fn(|_: Request<()>| ready(Response::builder().body(String::new())));
+    let handler = service_fn(|_: Request<String>| ready(Response::builder().body(String::new())));
     let mut gated = GateLayer::new(gate, write_secret).layer(handler);
 
     // Servers drop the future when the client disconnects.

@@ -156,6 +156,9 @@ async fn the_compose_deployment_works_with_its_tokens() {
     assert!(include_str!("../../../../deploy/compose.yaml").contains(variable));
     command.env(variable, url).env("APPROVAL_AUTHORITY_SERVER__LISTEN", "127.0.0.1:0");
     command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", "127.0.0.1:0");
+    let variable = "APPROVAL_AUTHORITY_PROXY__REDACTION_KEY_FILE";
+    assert!(include_str!("../../../../deploy/compose.yaml").contains(variable));
+    command.env(variable, dir.path().join("secrets/redaction_key"));
     let (_child, address) = start(command).await;
     let backend = Caller::with_token(address, &token("BACKEND")).await;
     let held = backend.require("w1", "delete_workspace").await;

@@ -24,6 +24,13 @@ use crate::{
     tool::tool,
 };
 
+const HIDING_ROUTE: &str = r#"
+[[backends.api.routes]]
+request = "PUT /{workspace_id}"
+action = "secret_write"
+redact = ["body:/value"]
+"#;
+
 /// The objects that `helm template` renders.
 async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
     rendered_chart(helm, &our_chart(), values).await
@@ -77,7 +84,11 @@ impl<'a> Pod<'a> {
                 None if claim.is_some() => Vec::new(),
                 Some(name) => {
                     let files = secrets.iter().filter(|(secret, ..)| *secret == name);
-                    files.map(|(_, file, text)| (*file, *text)).collect()
+                    // Base64 of a random key is as good a key.
+                    let generated = objects.iter().filter(|one| one["metadata"]["name"] == name);
+                    let generated = generated.flat_map(|one| one["data"].as_object().unwrap());
+                    let generated = generated.map(|(file, data)| (file.as_str(), text(data)));
+                    files.map(|(_, file, text)| (*file, *text)).chain(generated).collect()
                 }
                 None => {
                     let mut maps = objects.iter().filter(|one| one["kind"] == "ConfigMap");
@@ -145,7 +156,8 @@ async fn the_chart_serves_callers_and_the_page() {
 "#;
     let values = json!({
         "image": {"repository": "registry.test/approval-authority"},
-        "policy": policy_text(),
+        // The server refuses this policy without a redaction key.
+        "policy": policy_text() + HIDING_ROUTE,
         "config": config,
         "secrets": {"corp": "corp-keys"},
         "evidence": {"secret": "signing", "claim": "heads"},
@@ -260,7 +272,10 @@ async fn pods_have_scrape_annotations_and_the_users_annotations_and_variables() 
 
     let objects = rendered(&tool("helm"), &values).await;
 
-    assert_eq!(names(&objects), ["approvals", "approvals-migrate"].into());
+    assert_eq!(
+        names(&objects),
+        ["approvals", "approvals-migrate", "approvals-redaction-key"].into()
+    );
     let pod = &find(&objects, "Deployment")["spec"]["template"];
     let container = &pod["spec"]["containers"][0];
     assert!(list(&container["env"]).contains(&variable));
@@ -274,6 +289,20 @@ async fn pods_have_scrape_annotations_and_the_users_annotations_and_variables() 
     ] {
         assert_eq!(pod["metadata"]["annotations"][name], value);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn users_own_redaction_key_is_not_replaced() {
+    let values = json!({
+        "image": {"repository": "registry.test/a"},
+        "policy": "unused",
+        "config": "[proxy]\nredaction_key_file = '/run/own/key'",
+    });
+
+    let objects = json!(rendered(&tool("helm"), &values).await).to_string();
+
+    assert!(!objects.contains("REDACTION") && !objects.contains("redaction-key"), "{objects}");
 }
 
 #[tokio::test]
@@ -307,7 +336,8 @@ async fn chart_keeps_its_image_and_has_its_own_names_as_a_dependency() {
             "inbox": {"host": "approvals.test"},
         }});
         let objects = rendered_chart(&helm, parent.path(), &values).await;
-        let expected = ["", "-inbox", "-migrate"].map(|suffix| format!("{expected}{suffix}"));
+        let expected = ["", "-inbox", "-migrate", "-redaction-key"]
+            .map(|suffix| format!("{expected}{suffix}"));
         assert_eq!(Vec::from_iter(names(&objects)), expected);
         // Neither the parent's templates nor its name appear anywhere, also in references.
         let all = json!(objects).to_string();

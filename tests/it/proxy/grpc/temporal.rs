@@ -19,12 +19,12 @@ request = "POST /temporal.api.workflowservice.v1.WorkflowService/StartWorkflowEx
 allow = true
 "#;
 
-/// The draft after a review that accepts all its suggestions, and enforces it.
+/// The draft after a review that accepts all its suggestions.
 fn reviewed(draft: &str) -> String {
     let keys = ["[[", "request =", "allow =", "ignore ="];
     let text =
         keys.iter().fold(draft.to_owned(), |text, key| text.must_replace(&format!("# {key}"), key));
-    text.must_replace("mode = \"observe\"", "") + ALLOW_START
+    text + ALLOW_START
 }
 
 #[tokio::test]

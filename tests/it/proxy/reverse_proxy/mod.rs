@@ -29,6 +29,7 @@ mod limits;
 mod observing;
 mod response_ends;
 mod results;
+mod secrets;
 mod users;
 pub mod waiting;
 mod websockets;

@@ -26,13 +26,13 @@ const MAX_PRINTED_WARNINGS: usize = 10;
 #[command(
     group(clap::ArgGroup::new("input").args(["openapi", "grpc", "graphql", "mcp"])),
     after_help = "\
-The draft allows reads, holds every write, and starts in observe mode. Review it before you enforce it.
+The draft allows reads and holds every write. Review it, because it can miss a read that writes.
 
 It grants no role.
 
 Examples:
   approvalctl policy draft --backend shop >> policy.toml
-  approvalctl policy draft --backend gitea \\
+  approvalctl policy draft --backend gitea --observe \\
     --openapi http://127.0.0.1:3000/swagger.v1.json >> policy.toml
   approvalctl policy draft --backend git --workspace alice --self-approval \\
     --mcp -- uvx mcp-server-git >> policy.toml"
@@ -48,6 +48,9 @@ pub(crate) struct DraftArgs {
     /// Let people approve what their own agent requests.
     #[arg(long)]
     self_approval: bool,
+    /// Only count what the draft would hold or refuse, and let every request pass.
+    #[arg(long)]
+    observe: bool,
     /// An OpenAPI 3 or Swagger 2 description, in JSON or YAML, to find GETs that write, POSTs that
     /// read, and secret fields.
     #[arg(long, value_name = "FILE|URL")]
@@ -78,6 +81,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         backend,
         workspace,
         self_approval,
+        observe,
         openapi,
         grpc,
         graphql,
@@ -86,7 +90,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         mcp,
         command,
     } = arguments;
-    let options = Options { backend, workspace, self_approval };
+    let options = Options { backend, workspace, self_approval, observe };
     let headers = description::headers(&header).context("--header")?;
 
     let draft = match openapi {
@@ -116,6 +120,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         eprintln!("warning: and {more} more, in the comments at the top of the draft");
     }
     let backend = options.backend;
-    eprintln!("Drafted the backend {backend} in observe mode: {held} held, {allowed} allowed.");
+    let mode = if observe { " in observe mode" } else { "" };
+    eprintln!("Drafted the backend {backend}{mode}: {held} held, {allowed} allowed.");
     Ok(())
 }

@@ -102,6 +102,10 @@ fn explain(
             let text = format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
             return Explanation::new(Outcome::Refuse, text);
         }
+        Ok(Requirement::Gated(terms)) if !terms.secret_fields.is_empty() => {
+            let text = format!("refuse: {what}. {}", Error::Invalid(terms.secret_fields));
+            return Explanation::new(Outcome::Invalid, text);
+        }
         Ok(Requirement::Gated(terms)) => {
             let terms =
                 Terms { approvers_from: groups_in(&terms.approvers_from, namespace), ..terms };

@@ -156,7 +156,14 @@ fn allow_or_request(
         };
         return Transition { events, answer: Err(error) };
     }
-    if let Some(outcome) = allowance::answer_from_budget(call, inputs, &events, new_id, now) {
+
+    let from_budget = allowance::answer_from_budget(call, inputs, &events, new_id, now);
+    let stores_context = !matches!(from_budget, Some(GateOutcome::BudgetHasRoom));
+    if stores_context && !call.terms.secret_fields.is_empty() {
+        let error = Error::Invalid(call.terms.secret_fields.clone());
+        return Transition { events, answer: Err(error) };
+    }
+    if let Some(outcome) = from_budget {
         return Transition { events, answer: Ok(outcome) };
     }
     if pending >= call.terms.max_pending {

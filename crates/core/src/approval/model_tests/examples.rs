@@ -29,6 +29,7 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
             max_pending: 1,
             listed_actions: None,
             refusal: None,
+            secret_fields: Vec::new(),
             placement: None,
             self_approval: false,
             needs_confirmation: false,

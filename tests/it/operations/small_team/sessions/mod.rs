@@ -50,7 +50,7 @@ impl Session<'_> {
              {start}
              until grep -q ^Ctrl-C screen && {is_ready}; do sleep 0.2; done
              . gate/env
-             approvalctl policy draft --backend api {draft_arguments} > draft.toml
+             approvalctl policy draft --backend api --observe {draft_arguments} > draft.toml
              cp gate/policy.toml base.toml; cat draft.toml >> gate/policy.toml; {RELOAD}
              approvalctl proxy --backend api --to http://{direct} --listen {proxy} \
                  --user agent --token-file $BACKEND_TOKEN_FILE &

@@ -20,6 +20,7 @@ mod joining;
 mod named_approvals;
 mod refusals;
 mod retries;
+mod secrets;
 mod series;
 mod stops;
 mod stricter_terms;
@@ -50,6 +51,7 @@ impl Require {
                 max_pending: 3,
                 listed_actions: None,
                 refusal: None,
+                secret_fields: Vec::new(),
                 placement: None,
                 self_approval: false,
                 needs_confirmation: false,

@@ -1,4 +1,4 @@
-//! Recognises secrets by their names, in commands and in HTTP requests.
+//! Recognises secrets by their names.
 
 /// Where a name occurs. `token` is a credential in a query, but often names the target in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -7,12 +7,12 @@ pub enum Place {
     Command,
     Header,
     Query,
-    /// A field of JSON or of a form, or an argument of a call.
+    /// A field of JSON or of a form, or an argument of a call. Only unmistakable names count.
     Body,
 }
 
 /// How the name of a secret ends in any place. All lists are in the form of [`letters`].
-const ENDINGS: [&str; 19] = [
+const ENDINGS: [&str; 20] = [
     "accesstoken",
     "apikey",
     "apisecret",
@@ -22,6 +22,7 @@ const ENDINGS: [&str; 19] = [
     "bearertoken",
     "clientsecret",
     "consumersecret",
+    "passwd",
     "password",
     "privatetoken",
     "refreshtoken",
@@ -32,6 +33,23 @@ const ENDINGS: [&str; 19] = [
     "sharedsecret",
     "signingsecret",
     "webhooksecret",
+];
+
+/// Abbreviations of "password". They count only after one of [`ACCOUNTS`], because `boarding_pass`
+/// and `OLDPWD` are no secrets.
+const ABBREVIATIONS: [&str; 3] = ["pass", "pw", "pwd"];
+
+/// How the names of things end that have a password, as in `MONGODB_PASS` and `MYSQL_PWD`.
+const ACCOUNTS: [&str; 22] = [
+    "admin", "amqp", "auth", "bind", "database", "db", "ftp", "keystore", "ldap", "login", "mail",
+    "mongo", "oracle", "pg", "postgres", "rabbitmq", "redis", "root", "smtp", "sql", "ssh", "user",
+];
+
+/// A name that starts with one of these, such as `--reset-password`, is a switch or an action.
+const SWITCH_WORDS: [&str; 22] = [
+    "allow", "ask", "change", "delete", "force", "from", "generate", "has", "is", "no", "print",
+    "prompt", "remove", "require", "requires", "reset", "revoke", "rotate", "show", "skip", "use",
+    "with",
 ];
 
 const COMMAND_ENDINGS: [&str; 2] = ["secret", "token"];
@@ -69,6 +87,7 @@ pub fn is_secret(place: Place, name: &str) -> bool {
     let stem = REPETITIONS.iter().find_map(|word| stem.strip_suffix(word)).unwrap_or(stem);
 
     has_ending(stem, &ENDINGS)
+        || is_abbreviated_password(stem)
         || match place {
             Place::Command => has_ending(stem, &COMMAND_ENDINGS),
             Place::Header => has_header_word(name) || has_ending(stem, &HEADER_ENDINGS),
@@ -80,7 +99,26 @@ pub fn is_secret(place: Place, name: &str) -> bool {
 }
 
 fn has_ending(stem: &str, endings: &[&str]) -> bool {
-    endings.iter().any(|ending| stem.ends_with(ending))
+    // Every field name of every context gets here, and the last letter rules out most endings.
+    let last = stem.as_bytes().last();
+    endings.iter().any(|ending| ending.as_bytes().last() == last && stem.ends_with(ending))
+}
+
+fn is_abbreviated_password(stem: &str) -> bool {
+    let mut accounts = ABBREVIATIONS.iter().filter_map(|word| stem.strip_suffix(word));
+    accounts.any(|account| has_ending(account, &ACCOUNTS))
+}
+
+/// Whether a name asks for something to be done with a secret, as `resetPassword` does, and so
+/// does not hold one.
+pub fn is_switch_name(name: &str) -> bool {
+    let name = name.trim_start_matches('-');
+    SWITCH_WORDS.iter().any(|word| {
+        name.split_at_checked(word.len()).is_some_and(|(first, rest)| {
+            let is_camel_case = first == *word && rest.starts_with(char::is_uppercase);
+            is_camel_case || first.eq_ignore_ascii_case(word) && rest.starts_with(['-', '_'])
+        })
+    })
 }
 
 fn has_header_word(name: &str) -> bool {
@@ -96,7 +134,12 @@ pub fn is_switch(value: &str) -> bool {
 
 /// The letters and digits of a name in lower case, so that `API-Key` and `apiKey` are equal.
 pub fn letters(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    if !name.is_ascii() {
+        return name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect();
+    }
+    let mut letters = name.to_ascii_lowercase();
+    letters.retain(|c| c.is_ascii_alphanumeric());
+    letters
 }
 
 #[cfg(test)]
@@ -111,7 +154,9 @@ mod tests {
             (Place::Header, "X-Author x-assignee X-Bypass-Trash X-Cookie-Consent", false),
             (Place::Header, "Grpc-Metadata-Cookie X-Forwarded-Cookie", true),
             (Place::Header, "X-CSRFToken X-Authorization X-Author-Key X-Protection-Bypass", true),
-            (Place::Command, "PGPASSWORD", true),
+            (Place::Command, "PGPASSWORD DB_PASS MYSQL_PWD", true),
+            (Place::Body, "DB_PASS MYSQL_PWD smtpPass ldap.passwd", true),
+            (Place::Body, "pass boarding_pass proxy_pass CACHE_BYPASS PWD OLDPWD", false),
         ] {
             for name in names.split(' ') {
                 assert_eq!(is_secret(place, name), expected, "{name}");

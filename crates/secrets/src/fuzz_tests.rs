@@ -1,0 +1,81 @@
+use approval_fuzz::run;
+use proptest::{collection::vec, prelude::*, sample::select};
+use serde_json::json;
+
+use super::*;
+use crate::tests::TOKEN;
+
+/// Parts of secrets, and characters that end one or could run.
+const PIECES: &[&str] = &[
+    "postgres://",
+    "sam:",
+    "hunter2",
+    "@db",
+    "PASSWORD=",
+    "password: ",
+    "?api_key=",
+    "Authorization: ",
+    "Bearer ",
+    "-----BEGIN PRIVATE KEY-----",
+    "-----END",
+    "Proc-Type:",
+    "MC4CAQAwBQYDK2VwBCIE",
+    "eyJhbGciOiJub25lIn0.",
+    "hvs.",
+    TOKEN,
+    "%40",
+    "%3B",
+    "%C3",
+    "\\n",
+    "$(",
+    "../",
+];
+
+fn text() -> impl Strategy<Value = String> {
+    let piece = prop_oneof![
+        3 => select(PIECES).prop_map(str::to_owned),
+        2 => "[ \n;|&`$'\"<>()\\\\/:=@%+,aé💥]",
+    ];
+    vec(piece, 0..12).prop_map(|pieces| pieces.concat())
+}
+
+#[test]
+fn hidden_text_has_no_operator() {
+    run("hidden text", &["hidden", "unchanged"], text(), |text| {
+        let ranges = hideable(&text, Encoding::Percent);
+
+        prop_assert!(ranges.windows(2).all(|pair| pair[0].end < pair[1].start));
+        for range in &ranges {
+            let hidden = &text[range.clone()];
+            prop_assert!(!hidden.is_empty() && !hidden.contains("../"), "{hidden}");
+            prop_assert!(!hidden.contains(|c| ";|&`$'\"<>()".contains(c)), "{hidden}");
+        }
+        Ok(if ranges.is_empty() { "unchanged" } else { "hidden" })
+    });
+}
+
+#[test]
+fn token_is_found_whatever_surrounds_it() {
+    run("surrounded tokens", &["found"], (text(), text()), |(before, after)| {
+        let text = format!("{before} {TOKEN} {after}");
+        let token = before.len() + 1..before.len() + 1 + TOKEN.len();
+        let context = json!({ "a": [&before, { &after: &text }] }).to_string();
+
+        let ranges = hideable(&text, Encoding::Plain);
+        prop_assert!(ranges.iter().any(|one| one.start <= token.start && token.end <= one.end));
+        prop_assert!(!in_context(&context, |_| false).is_empty());
+        let word = format!(" {TOKEN} ");
+        prop_assert!(!mask(&text).contains(&word));
+        Ok("found")
+    });
+}
+
+#[test]
+fn text_that_is_refused_is_also_masked() {
+    run("contexts", &["refused", "accepted"], text(), |text| {
+        let is_refused = !in_context(&json!({ "a": text }).to_string(), |_| false).is_empty();
+
+        prop_assert!(!is_refused || mask(&text) != text);
+        Ok(if is_refused { "refused" } else { "accepted" })
+    });
+}

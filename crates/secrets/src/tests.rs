@@ -1,0 +1,182 @@
+use std::convert::Infallible;
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::{Value, json};
+
+use super::*;
+
+/// In two parts, so that scanners of repositories don't report it.
+pub(crate) const TOKEN: &str = concat!("ghp", "_0123456789abcdefghijABCDEFGHIJ012345");
+
+const KEY_LINE: &str = "MC4CAQAwBQYDK2VwBCIEIA0123456789abcdefghijABCDEFGHIJ0123456789+/";
+
+fn pem(label: &str, body: &str) -> String {
+    format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n")
+}
+
+fn hidden(text: &str, encoding: Encoding) -> String {
+    let Ok(shown) = replace(text, hideable(text, encoding), |_| Ok::<_, Infallible>("█".into()));
+    shown
+}
+
+fn refused(context: &Value) -> Vec<String> {
+    in_context(&context.to_string(), |_| false).into_iter().map(|field| field.path).collect()
+}
+
+#[test]
+fn secret_is_masked_hidden_and_refused() {
+    let key = format!("{KEY_LINE}\n{KEY_LINE}\nQWJj1g==");
+    let encrypted = pem("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES,00\n\n█");
+    for (text, secret) in [
+        ("postgres://sam:█@db/shop", "hunter2"),
+        ("postgres://sam:█@db/shop", "p@ss%2Fwörd"),
+        ("use redis://:█@cache, please", "abc"),
+        ("█", TOKEN),
+        ("█", "ghp_0123456789abcdef"),
+        ("Rotate █.", TOKEN),
+        ("/hooks/█/run", TOKEN),
+        ("https://█@github.com", TOKEN),
+        ("█", concat!("glpat", "-aB3-dE6_gH9-jK2_mN5o")),
+        ("vault login █", concat!("hvs", ".CAESIabcdefghij0123456789")),
+        ("curl -H 'Authorization: Bearer █' x", "abc"),
+        ("Bearer █", "a1b2c3d4"),
+        ("sent as bearer █ today", "0123456789abcdef"),
+        (&pem("PRIVATE KEY", "█"), &key),
+        (&pem("OPENSSH PRIVATE KEY", "█").replace('\n', "\\n"), &key.replace('\n', "\\n")),
+        (&encrypted, &key),
+        ("DB_PASS=█ ./migrate", "hunter"),
+        ("export MYSQL_PWD='█'", "Abc#1?"),
+        ("mysql --password=█ shop", "hunter"),
+        ("host=db password=█ sslmode=require", "hunter2"),
+        ("Server=db;Password=█;Encrypt=true", "hunter"),
+        ("https://a/b?client_secret=█&force=1", "abc=="),
+        (r#"{"user":"sam","password":"█"}"#, "hunter2"),
+        ("user: sam\npassword: █\n", "hunter2"),
+    ] {
+        let original = text.replace('█', secret);
+
+        assert_eq!(mask(&original), text.replace('█', "***"));
+        assert_eq!(hidden(&original, Encoding::Plain), text);
+        assert_eq!(refused(&json!({ "a": original })), ["a"], "{original}");
+    }
+}
+
+#[test]
+fn ordinary_text_is_left_alone() {
+    for text in include_str!("ordinary.txt").lines() {
+        assert_eq!(mask(text), text);
+        assert_eq!(hidden(text, Encoding::Percent), text);
+        assert_eq!(refused(&json!({ "a": text })), [""; 0], "{text}");
+    }
+    for label in ["CERTIFICATE", "PUBLIC KEY"] {
+        assert_eq!(refused(&json!({ "a": pem(label, KEY_LINE) })), [""; 0]);
+    }
+}
+
+#[test]
+fn field_with_an_unmistakable_name_is_refused() {
+    for name in ["password", "client_secret", "DB_PASS", "MYSQL_PWD", "apiKey", "secret_key"] {
+        for value in ["hunter2", "correct horse", "$ecret123"] {
+            assert_eq!(refused(&json!({ name: value })), [name], "{value}");
+        }
+    }
+}
+
+#[test]
+fn field_with_an_ambiguous_name_or_a_stand_in_is_not_refused() {
+    for name in ["token", "key", "secret", "page_token", "password_digest", "resetPassword"] {
+        assert_eq!(refused(&json!({ name: "hunter2" })), [""; 0], "{name}");
+    }
+    for value in [
+        "",
+        "true",
+        "${DB_PASSWORD}",
+        "$DB_PASSWORD",
+        "{{ vault_password }}",
+        "<password>",
+        "********",
+        "[REDACTED]",
+        "(sensitive value)",
+        "sk-…3f9a",
+        "hidden 0123456789abcdef0123456789abcdef",
+        "masked-secret-0123456789abcdef0123456789abcdef",
+        &"0f".repeat(32),
+        "sha256:0f0f",
+        "$2b$12$abcdefghijklmnopqrstuvwxyz0123456789",
+        "/run/secrets/db",
+        "op://prod/db/password",
+        "arn:aws:secretsmanager:eu-west-1:1:secret:db",
+    ] {
+        assert_eq!(refused(&json!({ "password": value })), [""; 0], "{value}");
+    }
+    let selector = json!({ "existingSecretKey": "db-password", "password": { "length": "20" } });
+    assert_eq!(refused(&selector), [""; 0]);
+}
+
+#[test]
+fn refusal_has_the_path_but_never_the_secret() {
+    let context = json!({
+        "argv": ["acme", "--password", "hunter2"],
+        "databases": [1, { "a\"b": "c\\", "url": "postgres://a:b@c" }],
+        "grants": { TOKEN: true },
+    });
+
+    assert_eq!(refused(&context), ["argv[2]", "databases[1].url", "grants.***"]);
+    assert_eq!(in_context(&context.to_string(), |name| name != "argv").len(), 1);
+    assert_eq!(refused(&json!({ "a": vec![TOKEN; 100] })).len(), 5);
+}
+
+#[test]
+fn hosts_and_text_that_could_run_stay_visible() {
+    for (text, expected) in [
+        ("postgres://a:b;reboot;@db", "postgres://a:█;reboot;@db"),
+        ("postgres://a:b`reboot`@db", "postgres://a:█`reboot`@db"),
+        ("postgres://a:b@prod,c@staging", "postgres://a:█@prod,c@staging"),
+        ("https://a&password=b@prod/", "https://a&password=█@prod/"),
+        ("https://a?password=b%26force%3D1", "https://a?password=█%26force%3D1"),
+        ("Authorization: Bearer a|reboot", "Authorization: Bearer █|reboot"),
+        ("PASSWORD='a; reboot'", "PASSWORD='█; reboot'"),
+        ("PASSWORD=a/../../b", "PASSWORD=█../../b"),
+        ("--set PASSWORD=a,replicas=0", "--set PASSWORD=█,replicas=0"),
+    ] {
+        assert_eq!(hidden(text, Encoding::Percent), expected);
+    }
+    for text in [
+        "postgres://a:$(reboot)@db",
+        "https://prod.example/a:b@staging.example",
+        "PASSWORD=reboot; $PASSWORD",
+        "PASSWORD=reboot; sh -c \"${PASSWORD}\"",
+        "PASSWORD=reboot; $(printenv PASSWORD)",
+        "PASSWORD= reboot",
+        &pem("PRIVATE KEY", "poweroff"),
+        &pem("PRIVATE KEY", "////////Applications/Wipe"),
+    ] {
+        assert_eq!(hidden(text, Encoding::Percent), text);
+    }
+}
+
+#[test]
+fn percent_encoded_secret_is_found() {
+    let text = "é%C3&url=postgres%3A%2F%2Fsam%3Ahunter2%40db&h=Authorization:+Bearer+abc";
+    let expected = "é%C3&url=postgres%3A%2F%2Fsam%3A█%40db&h=Authorization:+Bearer+█";
+
+    assert_eq!(hidden(text, Encoding::Percent), expected);
+    assert_eq!(mask(text), expected.replace('█', "***"));
+}
+
+#[test]
+fn jwt_is_hidden_anywhere_but_not_refused() {
+    let header = URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#);
+    for jwt in [
+        format!("{header}.e30.c2ln"),
+        format!("{header}=.e30=.c2lnbg=="),
+        format!("{header}%2Ee30%2ec2ln"),
+        format!("{header}..aXY.Y2lwaGVy.dGFn"),
+        URL_SAFE_NO_PAD.encode(r#" { "typ": "JWT", "alg": "none" }"#) + ".e30.",
+    ] {
+        for text in ["█", "Bearer █", "a=Bearer%20█%2Cb", "é█,é", "█,production,█"] {
+            assert_eq!(hidden(&text.replace('█', &jwt), Encoding::Percent), text);
+        }
+        assert_eq!(refused(&json!({ "receipt": jwt })), [""; 0]);
+    }
+}

@@ -1,0 +1,133 @@
+//! Tells a secret from a value that only stands for one.
+
+use crate::names::{self, Place, letters};
+
+/// How values start that point to a secret, or that are a digest or a mask of one. In lower case.
+const STAND_IN_PREFIXES: [&str; 17] = [
+    "arn:",
+    "enc[",
+    "env:",
+    "file:",
+    "hidden ",
+    "hmac-sha256:",
+    "masked-secret-",
+    "pbkdf2",
+    "projects/",
+    "ref+",
+    "scram-sha-256$",
+    "secret/",
+    "secrets/",
+    "sha256:",
+    "sha512:",
+    "ssm:",
+    "vault:",
+];
+
+/// In the form of [`letters`].
+const STAND_IN_WORDS: [&str; 15] = [
+    "changed",
+    "default",
+    "filtered",
+    "hidden",
+    "masked",
+    "nil",
+    "none",
+    "null",
+    "optional",
+    "redacted",
+    "required",
+    "sensitive",
+    "string",
+    "unchanged",
+    "undefined",
+];
+
+/// The lengths of SHA-256 and SHA-512 in hexadecimal. `secret_digest` returns the first.
+const DIGEST_LENGTHS: [usize; 2] = [64, 128];
+
+/// Whether a character is part of a word to any shell or interpreter, so that hiding it conceals no
+/// operator, quote or expansion.
+pub fn is_inert(character: char) -> bool {
+    character.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(character)
+}
+
+/// Whether a field or a setting with this name and this value unmistakably holds a secret.
+pub(crate) fn is_named_secret(name: &str, value: &str) -> bool {
+    if !names::is_secret(Place::Body, name) || names::is_switch_name(name) {
+        return false;
+    }
+    // In Kubernetes, `secretKey` selects an entry of a Secret by its name.
+    let is_selector = name.ends_with("ecretKey") && names::is_secret(Place::Command, value);
+    !(is_selector || names::is_switch(value) || is_stand_in(value) || is_location(value))
+}
+
+/// Whether a value is a placeholder, a mask or a digest.
+pub(crate) fn is_stand_in(value: &str) -> bool {
+    let value = value.trim();
+    let has_prefix = STAND_IN_PREFIXES.iter().any(|prefix| {
+        value.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+    });
+    has_prefix
+        || is_placeholder(value)
+        || is_mask(value)
+        || is_digest(value)
+        || STAND_IN_WORDS.contains(&letters(value).as_str())
+}
+
+/// `${NAME}`, `$NAME`, `{{ name }}`, `<name>`, `%s` and the like.
+fn is_placeholder(value: &str) -> bool {
+    let is_enclosed = [('<', '>'), ('{', '}'), ('[', ']'), ('(', ')'), ('%', '%')]
+        .iter()
+        .any(|&(open, close)| value.starts_with(open) && value.ends_with(close));
+    // `$ecret123` is a password.
+    let is_variable = value.strip_prefix('$').is_some_and(|name| {
+        let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "_:.".contains(c));
+        is_name && !(has(name, u8::is_ascii_lowercase) && has(name, u8::is_ascii_digit))
+    });
+    // As in `smtps://USER:PASSWORD@HOST`.
+    let is_capitalised_name = value.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')
+        && names::is_secret(Place::Command, value);
+    is_enclosed
+        || is_variable
+        || ["${", "$(", "{{", "#{", "%("].iter().any(|opening| value.contains(opening))
+        || ["%s", "%v", "?"].contains(&value)
+        || value.starts_with("YOUR_")
+        || is_capitalised_name
+}
+
+/// `****`, `xxxx`, or a value that shows only its ends, such as `sk-…3f9a`.
+pub(crate) fn is_mask(value: &str) -> bool {
+    value.chars().all(|c| "*xX.#-".contains(c))
+        || ["***", "...", "…", "•"].iter().any(|gap| value.contains(gap))
+}
+
+fn is_digest(value: &str) -> bool {
+    // The format of crypt(3), which bcrypt and Argon2 use.
+    let is_crypt = value.starts_with('$') && value.matches('$').count() >= 3 && value.len() >= 30;
+    is_crypt
+        || DIGEST_LENGTHS.contains(&value.len()) && value.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
+/// Whether a value is a URL or the path of a file. Base64 can start with a slash too.
+fn is_location(value: &str) -> bool {
+    let is_absolute =
+        value.starts_with('/') && (value.contains('.') || !has(value, u8::is_ascii_uppercase));
+    let is_key_file = [".pem", ".key"].iter().any(|extension| value.ends_with(extension));
+    is_absolute
+        || is_key_file
+        || value.contains("://")
+        || ["./", "../", "~/"].iter().any(|start| value.starts_with(start))
+}
+
+/// Whether a value has both letters and digits, unlike a word or a number.
+pub(crate) fn has_letters_and_digits(value: &str) -> bool {
+    has(value, u8::is_ascii_alphabetic) && has(value, u8::is_ascii_digit)
+}
+
+pub(crate) fn has_both_cases(value: &str) -> bool {
+    has(value, u8::is_ascii_lowercase) && has(value, u8::is_ascii_uppercase)
+}
+
+fn has(value: &str, class: fn(&u8) -> bool) -> bool {
+    value.as_bytes().iter().any(class)
+}
