@@ -29,7 +29,7 @@ from pydantic_ai.models.function import FunctionModel
 from approval_client import AsyncGate, Operation, proto
 from approval_client.pydantic_ai import Gated, resume_answers
 
-gate = AsyncGate(f"http://{os.environ['APPROVAL_AUTHORITY_SERVER']}", os.environ["BACKEND_TOKEN_FILE"])
+gate = AsyncGate(os.environ["APPROVAL_AUTHORITY_SERVER"], os.environ["BACKEND_TOKEN_FILE"])
 
 
 def deletion(workspace: str) -> Operation:

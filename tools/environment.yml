@@ -16,6 +16,7 @@ dependencies:
   - grpcurl=1.9.3
   - kubernetes-client=1.34.3
   - kubernetes-helm=4.2.0
+  - kubernetes-server=1.34.3
   - lychee=0.23.0
   - mdbook=0.5.2
   - mdbook-mermaid=0.17.0
@@ -29,4 +30,5 @@ dependencies:
   - shellcheck=0.11.0
   - tea=0.12.0
   - temporalio-cli=1.7.0
+  - traefik=3.7.1
   - vault=2.0.1

@@ -4,17 +4,20 @@ on:
   pull_request:
     paths:
       - clients/**
+      - crates/engine/src/auth/jwks/**
       - crates/routes/**
       - crates/runtime/**
       - crates/store/src/client/**
       - crates/store/src/log/wakeup.rs
       - crates/store/src/schema/migrations.rs
       - docs/guides/pipelines.md
+      - docs/guides/proxy.md
       - examples/**
       - extensions/ext-authz/**
       - extensions/inbox/templates/**
       - extensions/notify/**
       - src/transport/**
+      - tests/it/api/credentials/jwt/**
       - tests/it/api/platform/**
       - tests/it/clients/**
       - tests/it/inbox/forms/**

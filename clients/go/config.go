@@ -80,7 +80,7 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	if tokenOrJWT.MatchString(endpoint) {
 		return nil, errors.New("an endpoint looks like a token: set it to the server's URL")
 	}
-	at, err := url.Parse(endpoint)
+	at, err := parseEndpoint(endpoint)
 	if err != nil || at.Hostname() == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http" {
 		return nil, fmt.Errorf("%s: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine", endpoint)
 	}
@@ -109,8 +109,9 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 		}),
 		// Without this, a server that has recovered is not retried for up to two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 5 * time.Second},
-			MinConnectTimeout: 2 * time.Second,
+			Backoff: backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 5 * time.Second},
+			// This includes the TLS handshake, which a busy load balancer finishes late.
+			MinConnectTimeout: 10 * time.Second,
 		}),
 	}
 
@@ -128,6 +129,16 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	}
 
 	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(c.DialOptions, options)...)
+}
+
+// parseEndpoint accepts an address on this machine without a scheme, because
+// `approval-authority dev` exports none.
+func parseEndpoint(endpoint string) (*url.URL, error) {
+	local, err := url.Parse("http://" + endpoint)
+	if err == nil && !strings.Contains(endpoint, "://") && isLoopback(local.Hostname()) {
+		return local, nil
+	}
+	return url.Parse(endpoint)
 }
 
 func isLoopback(host string) bool {

@@ -1,6 +1,11 @@
 package approvals_test
 
 import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,10 +20,51 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-func TestEndpointWithoutASchemeGetsAdvice(t *testing.T) {
-	_, err := approvals.NewGate(approvals.Config{Endpoints: []string{"127.0.0.1:50051"}})
-	if err == nil || !strings.Contains(err.Error(), "with a scheme: https://HOST:PORT") {
-		t.Fatalf("got %v", err)
+func TestRemoteEndpointWithoutASchemeGetsAdvice(t *testing.T) {
+	for _, endpoint := range []string{"10.0.0.1:50051", "localhost:1@example.com", "example.com/"} {
+		_, err := approvals.NewGate(approvals.Config{Endpoints: []string{endpoint}})
+		if err == nil || !strings.Contains(err.Error(), "with a scheme: https://HOST:PORT") {
+			t.Errorf("%s: got %v", endpoint, err)
+		}
+	}
+}
+
+// firstConnection returns the connection that a gate opens to prefix + "127.0.0.1:PORT".
+func firstConnection(t *testing.T, prefix string) net.Conn {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	gate, err := approvals.NewGate(approvals.Config{Endpoints: []string{prefix + listener.Addr().String()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { gate.Close() })
+
+	go gate.GetStatus(t.Context(), &pb.GetStatusRequest{})
+	connection, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { connection.Close() })
+	return connection
+}
+
+func TestAddressThatDevExportsNeedsNoScheme(t *testing.T) {
+	line, err := bufio.NewReader(firstConnection(t, "")).ReadString('\n')
+	if line != "PRI * HTTP/2.0\r\n" {
+		t.Fatalf("got %q, %v", line, err)
+	}
+}
+
+func TestSlowTLSHandshakeIsNotAbandoned(t *testing.T) {
+	t.Parallel()
+	connection := firstConnection(t, "https://")
+	connection.SetReadDeadline(time.Now().Add(3 * time.Second))
+	if _, err := io.ReadAll(connection); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("the client closed the connection: %v", err)
 	}
 }
 

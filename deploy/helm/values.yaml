@@ -17,6 +17,9 @@ podAnnotations:
   prometheus.io/port: "9464"
   prometheus.io/path: /metrics
 
+# For the headless Service that callers use.
+serviceAnnotations: {}
+
 admin:
   allowFrom: []                       # the NetworkPolicy peers that may reach the admin port, such as Prometheus; by default, only probes can
 
@@ -60,6 +63,7 @@ inbox:
   ingressClass: ""                    # default: the cluster's
   tlsSecret: ""                       # the certificate for the host; "" if the ingress has its own
   annotations: {}                     # for the Ingress
+  serviceAnnotations: {}              # for the page's Service, such as GKE's cloud.google.com/backend-config
 
 # Measured: 27.7 MiB with 256 callers. 10,000 connections need more.
 resources:

@@ -42,7 +42,7 @@ func serve(address, keyDirectory string) error {
 		return err
 	}
 	gate, err := approvals.NewGate(approvals.Config{
-		Endpoints: []string{"http://" + os.Getenv("APPROVAL_AUTHORITY_SERVER")},
+		Endpoints: []string{os.Getenv("APPROVAL_AUTHORITY_SERVER")},
 		TokenFile: os.Getenv("BACKEND_TOKEN_FILE"),
 	})
 	if err != nil {

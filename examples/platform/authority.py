@@ -10,7 +10,7 @@ from database import DATA
 from approval_client import AsyncGate, Gate
 
 ISSUER_KEY = jwt.PyJWK.from_json((DATA / "issuer.key").read_text())
-URL = f"http://{os.environ['APPROVAL_AUTHORITY_SERVER']}"
+URL = os.environ["APPROVAL_AUTHORITY_SERVER"]
 
 backend = Gate(URL, os.environ["BACKEND_TOKEN_FILE"])
 users_gate = AsyncGate(URL)

@@ -1,10 +1,15 @@
 //! Reports the server's state as gRPC health and on `/readyz`.
 
 use approval_runtime::admin::{Phase, Readiness};
+use futures_util::{StreamExt, stream};
+use tonic::{Code, Request, Response, Status};
 use tonic_health::{
     ServingStatus,
-    pb::health_server::{Health as HealthService, HealthServer, SERVICE_NAME},
-    server::{HealthReporter, health_reporter},
+    pb::{
+        HealthCheckRequest, HealthCheckResponse, health_check_response,
+        health_server::{self, HealthServer, SERVICE_NAME},
+    },
+    server::{HealthReporter, HealthService},
 };
 
 /// Reports the state in both places.
@@ -19,12 +24,13 @@ impl Health {
     pub(crate) async fn serving(
         readiness: Readiness,
         service_names: Vec<&'static str>,
-    ) -> (Self, HealthServer<impl HealthService>) {
-        let (reporter, service) = health_reporter();
+    ) -> (Self, HealthServer<impl health_server::Health>) {
+        let reporter = HealthReporter::new();
+        let service = WatchAnyService(HealthService::from_health_reporter(reporter.clone()));
         let health = Self { reporter, readiness, service_names };
         health.set_status(ServingStatus::Serving).await;
         health.readiness.set_phase(Phase::Serving);
-        (health, service)
+        (health, HealthServer::new(service))
     }
 
     /// Reports that new calls should go to another server.
@@ -38,5 +44,39 @@ impl Health {
         for &name in ["", SERVICE_NAME].iter().chain(&self.service_names) {
             self.reporter.set_service_status(name, status).await;
         }
+    }
+}
+
+/// gRPC's health protocol answers the `Watch` of an unknown service with `SERVICE_UNKNOWN`, and
+/// keeps the call open. `tonic-health` alone ends it with `NOT_FOUND`.
+struct WatchAnyService(HealthService);
+
+#[tonic::async_trait]
+impl health_server::Health for WatchAnyService {
+    type WatchStream = tonic::codegen::BoxStream<HealthCheckResponse>;
+
+    async fn check(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<HealthCheckResponse>, Status> {
+        self.0.check(request).await
+    }
+
+    async fn watch(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let statuses: Self::WatchStream = match self.0.watch(request).await {
+            Ok(statuses) => Box::pin(statuses.into_inner()),
+            // No service is added while the server runs, so the status never changes.
+            Err(error) if error.code() == Code::NotFound => {
+                let status = health_check_response::ServingStatus::ServiceUnknown.into();
+                Box::pin(
+                    stream::iter([Ok(HealthCheckResponse { status })]).chain(stream::pending()),
+                )
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Response::new(statuses))
     }
 }

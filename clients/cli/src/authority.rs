@@ -17,13 +17,14 @@ use approval_client::{
         approval_service_client::ApprovalServiceClient,
     },
 };
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use http::Uri;
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{
     environment,
     exit::{CommandFailure, Exit},
+    github_token,
     login::stored,
     namespace_option::NamespaceParser,
     output::{Output, print_stderr},
@@ -78,6 +79,15 @@ pub struct ConnectionArgs {
         hide_env_values = true
     )]
     token_file: Option<PathBuf>,
+    /// In GitHub Actions, use the job's own OIDC token for this audience instead of any other
+    /// token, and keep renewing it. The job needs the permission `id-token: write`
+    #[arg(
+        long,
+        value_name = "AUDIENCE",
+        value_parser = NonEmptyStringValueParser::new(),
+        conflicts_with = "cert"
+    )]
+    github_oidc: Option<String>,
     /// The CA certificates that verify the server, in PEM [default: the system's]
     #[arg(long, value_name = "FILE", env = "APPROVAL_AUTHORITY_CA")]
     ca: Option<PathBuf>,
@@ -105,7 +115,9 @@ pub struct Authority {
 impl ConnectionArgs {
     /// Like [`open`](Self::open), but never with a person's login, which may be an approver's.
     pub async fn open_for_agent(self) -> Result<Authority, CommandFailure> {
-        if self.token_file.is_none() && self.cert.is_none() && environment::token().is_none() {
+        let has_option =
+            self.token_file.is_some() || self.cert.is_some() || self.github_oidc.is_some();
+        if !has_option && environment::token().is_none() {
             return Err(CommandFailure::new(Exit::Usage, AGENT_NEEDS_TOKEN));
         }
         self.open().await
@@ -113,6 +125,9 @@ impl ConnectionArgs {
 
     /// Where [`open`](Self::open) takes the credential from.
     pub(super) fn credential_source(&self) -> String {
+        if self.github_oidc.is_some() {
+            return "the GitHub job's token".to_owned();
+        }
         match (&self.cert, &self.token_file, environment::token()) {
             (Some(file), _, _) => format!("the certificate {}", file.display()),
             (None, Some(file), _) => format!("the token in {}", file.display()),
@@ -124,7 +139,7 @@ impl ConnectionArgs {
     /// The same options as command-line arguments, for a process with another directory and
     /// environment. Fails without a credential file, because the default is a person's login.
     pub(super) fn to_arguments(&self) -> Result<Vec<String>, CommandFailure> {
-        if self.token_file.is_none() && self.cert.is_none() {
+        if self.token_file.is_none() && self.cert.is_none() && self.github_oidc.is_none() {
             return Err(CommandFailure::new(Exit::Usage, AGENT_NEEDS_TOKEN));
         }
         if let Some(file) = &self.token_file {
@@ -139,6 +154,7 @@ impl ConnectionArgs {
         if !self.namespace.is_empty() {
             arguments.push(format!("--namespace={}", self.namespace));
         }
+        arguments.extend(self.github_oidc.iter().map(|name| format!("--github-oidc={name}")));
         let token_file = if self.cert.is_none() { self.token_file.as_ref() } else { None };
         for (name, file) in [
             ("--token-file", token_file),
@@ -165,9 +181,10 @@ impl ConnectionArgs {
             gate = gate.ca_file(ca);
         }
 
-        let token = match (&self.cert, self.token_file, environment::token()) {
+        let token = match (self.github_oidc, self.token_file, environment::token()) {
             // A token from the environment may belong to another deployment.
-            (Some(_), _, _) => None,
+            _ if self.cert.is_some() => None,
+            (Some(audience), _, _) => Some(github_token::open(&audience).await?),
             (None, Some(file), _) => Some(open(file).await?),
             (None, None, Some(token)) => Some(
                 Token::fixed(&token)

@@ -27,6 +27,7 @@ mod draft;
 mod environment;
 mod exit;
 mod find;
+mod github_token;
 mod history;
 mod hook;
 mod login;

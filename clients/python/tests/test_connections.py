@@ -20,6 +20,25 @@ def test_channel_without_tls_uses_no_proxy(run, monkeypatch):
     assert Gate(run["authority"], run["tokens"]["backend"]).get_status().principal
 
 
+def test_address_that_dev_exports_needs_no_scheme(run):
+    with closing(Gate(run["authority"].removeprefix("http://"), run["tokens"]["backend"])) as gate:
+        assert gate.get_status().principal
+
+
+def test_slow_tls_handshake_is_not_abandoned():
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        ThreadPoolExecutor() as threads,
+        closing(Gate(f"https://127.0.0.1:{listener.getsockname()[1]}", deadline=600)) as gate,
+    ):
+        threads.submit(gate.get_status)
+        connection, _ = listener.accept()
+        connection.settimeout(3)
+        with connection, pytest.raises(TimeoutError):
+            while connection.recv(4096):
+                pass
+
+
 def test_connection_is_closed_if_the_server_ignores_pings():
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,

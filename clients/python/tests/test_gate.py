@@ -146,8 +146,8 @@ def test_invalid_configuration_is_rejected(settings):
         Gate(**settings)
 
 
-@pytest.mark.parametrize("address", ["127.0.0.1:50051", "localhost:50051", "[::1]:50051", "example.com/"])
-def test_address_without_a_scheme_gets_advice(address):
+@pytest.mark.parametrize("address", ["10.0.0.1:50051", "localhost:1@example.com", "example.com/"])
+def test_remote_address_without_a_scheme_gets_advice(address):
     with pytest.raises(ValueError, match="with a scheme: https://HOST:PORT"):
         Gate(address)
 

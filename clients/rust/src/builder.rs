@@ -201,7 +201,7 @@ impl Builder {
             ));
         }
 
-        let uri: Uri = url.parse().map_err(|_| invalid_url(url, EXPECTED_URL))?;
+        let uri = parse_url(url).map_err(|_| invalid_url(url, EXPECTED_URL))?;
         let address = address(&uri).map_err(|_| invalid_url(url, EXPECTED_URL))?;
         let endpoint = Endpoint::from(address)
             .origin(uri.clone())
@@ -232,6 +232,14 @@ impl Builder {
     }
 }
 
+/// An address on this machine needs no scheme, because `approval-authority dev` exports none.
+fn parse_url(url: &str) -> Result<Uri, InvalidUri> {
+    match format!("http://{url}").parse::<Uri>() {
+        Ok(local) if !url.contains("://") && local.host().is_some_and(is_loopback) => Ok(local),
+        _ => url.parse(),
+    }
+}
+
 fn invalid_url(url: &str, why: &str) -> ConfigError {
     ConfigError::Invalid(format!("{url}: {why}"))
 }
@@ -258,8 +266,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_without_a_scheme_gets_advice() {
-        for address in ["127.0.0.1:50051", "localhost:50051", "[::1]:50051", "example.com/"] {
+    fn remote_address_without_a_scheme_gets_advice() {
+        for address in ["10.0.0.1:50051", "localhost:1@example.com", "example.com/"] {
             let error = Gate::builder(address).build_endpoint(address).unwrap_err();
             assert!(error.to_string().contains("with a scheme: https://HOST:PORT"), "{error}");
         }
@@ -269,6 +277,9 @@ mod tests {
     fn localhost_resolves_to_ipv4_loopback_only() {
         for (url, expected) in [
             ("http://localhost:50051", "http://127.0.0.1:50051/"),
+            ("localhost:50051", "http://127.0.0.1:50051/"),
+            ("127.0.0.1:50051", "http://127.0.0.1:50051/"),
+            ("[::1]:50051", "http://[::1]:50051/"),
             ("https://LocalHost", "http://127.0.0.1:443/"),
             ("http://[::1]:50051", "http://[::1]:50051/"),
             ("https://localhost.example.com:1", "http://localhost.example.com:1/"),

@@ -25,8 +25,12 @@ use tower_service::Service;
 
 use crate::ConfigError;
 
-/// The timeout of a TCP connection, and then of its TLS handshake.
+/// The timeout of a TCP connection, without its TLS handshake.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// As long as the server's own limit. A busy load balancer finishes handshakes late, and each one
+/// that a client abandons adds to its work.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const HTTP2: &[u8] = b"h2";
 
@@ -171,7 +175,7 @@ impl Service<Uri> for Connector {
             tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
             let socket = tcp.call(address).await?.into_inner();
             let handshake = TlsConnector::from(tls.current().await).connect(server_name, socket);
-            let stream = timeout(CONNECT_TIMEOUT, handshake).await.map_err(|_| {
+            let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| {
                 io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out")
             })??;
             if stream.get_ref().1.alpn_protocol() != Some(HTTP2) {

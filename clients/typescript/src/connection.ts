@@ -11,8 +11,10 @@ import { connect as connectPlain, isIP, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectSecure } from "node:tls";
 import { Code, ConnectError } from "@connectrpc/connect";
 
-/** Includes the TLS handshake. Node.js would otherwise keep trying for minutes. */
+/** Node.js would otherwise keep trying for minutes. */
 const CONNECT_TIMEOUT_MS = 2_000;
+/** A busy load balancer finishes TLS handshakes late, and each abandoned one adds to its work. */
+const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Idle connections are pinged too, so that the next call does not hit a dead one. */
 const PING_INTERVAL_MS = 10_000;
 const PING_TIMEOUT_MS = 5_000;
@@ -80,6 +82,11 @@ class Session {
       this.#socket.once("close", () => reject(new ConnectError("cannot connect", Code.Unavailable)));
     });
     this.#schedule(CONNECT_TIMEOUT_MS, () => this.destroy("the connection timed out"));
+    if (url.protocol === "https:") {
+      this.#socket.once("connect", () =>
+        this.#schedule(HANDSHAKE_TIMEOUT_MS, () => this.destroy("the TLS handshake timed out")),
+      );
+    }
     this.#http2.once("connect", () => this.#schedule(PING_INTERVAL_MS, () => this.#ping()));
     this.#socket.once("close", () => clearTimeout(this.#timer));
   }

@@ -319,16 +319,26 @@ function shuffled(urls: readonly string[]): string[] {
 /** A URL for the transport. Throws if it would send the token in the clear. */
 function validateUrl(text: string, tls: boolean, allowPlaintext: boolean): string {
   if (TOKEN_OR_JWT.test(text)) throw new TypeError("the URL looks like a token: pass the server's URL first");
-  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const url = parseUrl(text);
   if (!url || !["http:", "https:"].includes(url.protocol) || url.pathname !== "/") {
     throw new TypeError(`${text}: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine`);
   }
   if (url.protocol === "http:" && tls) throw new TypeError(`${text}: is not an https URL`);
-  const { hostname } = url;
-  const isLoopback =
-    hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
-  if (url.protocol === "http:" && !isLoopback && !allowPlaintext) {
+  if (url.protocol === "http:" && !isLoopback(url) && !allowPlaintext) {
     throw new TypeError(`${text}: is a remote address without TLS; use https, or set allowPlaintext`);
   }
   return url.origin;
+}
+
+/** An address on this machine needs no scheme, because `approval-authority dev` exports none. */
+function parseUrl(text: string): URL | undefined {
+  const hasScheme = text.includes("://");
+  const complete = hasScheme ? text : `http://${text}`;
+  if (!URL.canParse(complete)) return undefined;
+  const url = new URL(complete);
+  return hasScheme || isLoopback(url) ? url : undefined;
+}
+
+function isLoopback({ hostname }: URL): boolean {
+  return hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
 }

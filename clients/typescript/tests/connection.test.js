@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http2";
+import { createServer as createTcpServer } from "node:net";
 import { test } from "node:test";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { ApprovalService, Gate, WatchStart } from "approval-client";
@@ -31,6 +32,34 @@ test("calls share a connection, and finish on it when the server drains", { time
   assert.equal(await connection(), "connection 2");
   gate.close();
   await once(sessions[1], "close");
+});
+
+test("the address that dev exports needs no scheme", async (t) => {
+  const routes = (router) => router.service(ApprovalService, { getStatus: () => ({ principal: "backend" }) });
+  const server = createServer(connectNodeAdapter({ routes }));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const gate = new Gate(`127.0.0.1:${server.address().port}`, undefined, { deadline: 60 });
+  t.after(() => {
+    gate.close();
+    server.close();
+  });
+
+  assert.equal((await gate.getStatus()).principal, "backend");
+});
+
+test("a slow TLS handshake is not abandoned", async (t) => {
+  const server = createTcpServer();
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const gate = new Gate(`https://127.0.0.1:${server.address().port}`, undefined, { deadline: 60 });
+  t.after(() => {
+    gate.close();
+    server.close();
+  });
+
+  gate.getStatus().catch(() => {});
+  const [socket] = await once(server, "connection");
+  await assert.rejects(once(socket.resume(), "close", { signal: AbortSignal.timeout(3000) }), { name: "AbortError" });
+  socket.destroy();
 });
 
 test("a slow subscriber gets the whole snapshot, even if its stream ends meanwhile", async (t) => {

@@ -82,8 +82,8 @@ test("the token is read for each call", async () => {
   assert.equal(await seen(), "Bearer two");
 });
 
-test("an address without a scheme gets advice", () => {
-  for (const address of ["127.0.0.1:50051", "localhost:50051", "[::1]:50051", "example.com/"]) {
+test("a remote address without a scheme gets advice", () => {
+  for (const address of ["10.0.0.1:50051", "localhost:1@example.com", "example.com/"]) {
     assert.throws(() => new Gate(address), /with a scheme: https:/);
   }
 });

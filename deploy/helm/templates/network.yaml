@@ -4,6 +4,9 @@ kind: Service
 metadata:
   name: {{ include "approval-authority.fullname" . }}
   labels: {{- include "approval-authority.labels" . | nindent 4 }}
+  {{- with .Values.serviceAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   clusterIP: None
   selector:
@@ -51,6 +54,9 @@ kind: Service
 metadata:
   name: {{ include "approval-authority.fullname" $ }}-inbox
   labels: {{- include "approval-authority.labels" $ | nindent 4 }}
+  {{- with .serviceAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   selector:
     {{- include "approval-authority.labels" $ | nindent 4 }}

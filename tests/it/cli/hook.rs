@@ -179,6 +179,7 @@ async fn approval_covers_the_tool_the_directory_and_the_whole_input() {
     let reworded = changed(|call| {
         call["tool_input"]["description"] = "second attempt".into();
         call["tool_input"]["timeout"] = 60_000.into();
+        call["tool_input"]["risk"] = true.into();
     });
     assert!(session.allows(reworded).await);
 }

@@ -307,6 +307,11 @@ async fn status_finds_what_keeps_a_hook_from_working() {
     assert!(ran.out.contains("--skip=infra-apply --skip-agent-prompt"), "{ran:?}");
 
     let installed = home.read(CLAUDE_FILE);
+    assert!(!ran.out.contains("VS Code"), "{ran:?}");
+    home.write(CLAUDE_FILE, &installed.must_replace(" --shell-only", ""));
+    let ran = status().await;
+    assert!(ran.code == Some(0) && ran.out.contains("In VS Code, this hook holds"), "{ran:?}");
+
     let address = server.address.to_string();
     let wrong_token = Token::of("unknown");
     let token = installed.split("--token-file=").nth(1).and_then(|rest| rest.split(' ').next());

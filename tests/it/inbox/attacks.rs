@@ -162,6 +162,13 @@ async fn inbox_checks_the_host_and_sets_security_headers() {
         );
     }
 
+    // A load balancer's health check learns only the page's name.
+    let checked = get("/", "10.0.0.7:8080").await.unwrap();
+    assert_eq!(checked.status(), StatusCode::OK);
+    assert!(checked.text().await.unwrap().starts_with("This page answers only to"));
+    let posted = client.post(site.url("/")).header("host", "10.0.0.7:8080").send().await;
+    assert_eq!(posted.unwrap().status(), StatusCode::MISDIRECTED_REQUEST);
+
     // Links change nothing: previews of chats follow them.
     for path in ["/decide", "/change", "/logout"] {
         assert_eq!(get(path, &own).await.unwrap().status(), StatusCode::METHOD_NOT_ALLOWED);

@@ -155,10 +155,13 @@ impl Agent {
         self.entry(event, self.matcher(all_tools), handler)
     }
 
-    /// The hook applies `--tool` itself, because the agents' regular expressions differ.
+    /// A matcher only saves time. The hook applies `--tool` and `--shell-only` itself, because the
+    /// agents' regular expressions differ.
     fn matcher(self, all_tools: bool) -> Option<&'static str> {
         (!all_tools).then_some(match self {
-            Self::Claude => "^(Bash|Monitor|PowerShell)$",
+            // Cursor reads these settings too. It translates `Bash` to its own `Shell`, but not
+            // inside a regular expression.
+            Self::Claude => "^(Bash|Monitor|PowerShell|Shell)$",
             Self::Codex | Self::Copilot | Self::Kimi => "^Bash$",
             Self::Gemini => "^run_shell_command$",
             Self::Qwen => "^(run_shell_command|monitor)$",

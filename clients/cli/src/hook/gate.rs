@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The agents' names for the event before a tool. After it, a request would waste an approval.
-const EVENTS: [&str; 3] = ["PreToolUse", "BeforeTool", "pre_tool"];
+const EVENTS: [&str; 4] = ["PreToolUse", "preToolUse", "BeforeTool", "pre_tool"];
 
 /// The options that select calls and describe their requests.
 #[derive(Args)]
@@ -48,10 +48,13 @@ pub(super) struct GateArgs {
     #[command(flatten)]
     pub(super) selection: Selection,
     /// Also hold other tools whose name matches this regular expression, such as
-    /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook; without this
-    /// option, `install` sets up shell commands only]
+    /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook, but
+    /// `install` adds --shell-only]
     #[arg(long = "tool", value_name = "PATTERN")]
     pub(super) tools: Option<String>,
+    /// Let all tools pass that are not a shell.
+    #[arg(long, conflicts_with = "tools")]
+    pub(super) shell_only: bool,
     /// How long a call waits for a decision, at most 24h. The agent's timeout for the hook must be
     /// 30s longer.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "30s")]
@@ -81,6 +84,7 @@ impl GateArgs {
         if !self.selects(&call)? {
             return Ok(Verdict::Allow);
         }
+        call.check_directory()?;
         on_this_thread(self.ask(connection, event, call, deadline, parent))
     }
 
@@ -157,7 +161,7 @@ impl GateArgs {
         match (&call.command, &self.tools) {
             (Some(command), _) => self.selection.holds(call, command),
             (None, Some(pattern)) => Ok(tool_pattern(pattern)?.is_match(&call.tool)),
-            (None, None) => Ok(true),
+            (None, None) => Ok(!self.shell_only),
         }
     }
 
@@ -191,8 +195,11 @@ impl GateArgs {
         ];
         let options =
             options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
-        let flag = self.skip_agent_prompt.then(|| "--skip-agent-prompt".to_owned());
-        options.chain(self.selection.to_arguments()).chain(flag).collect()
+        let flags =
+            [("--skip-agent-prompt", self.skip_agent_prompt), ("--shell-only", self.shell_only)];
+        let flags =
+            flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned());
+        options.chain(self.selection.to_arguments()).chain(flags).collect()
     }
 }
 

@@ -70,6 +70,8 @@ pub(super) struct Uninstall {
 
 impl Install {
     pub(super) async fn run(mut self) -> Result<(), CommandFailure> {
+        // The matcher is not enough, because VS Code ignores it.
+        self.gate.shell_only = self.gate.tools.is_none();
         self.gate.selection.make_path_absolute()?;
         if self.gate.user.is_none() {
             self.gate.user = Some(ask_for_user()?);

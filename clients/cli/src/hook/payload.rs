@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, Read},
+    path::Path,
     sync::mpsc,
     thread,
 };
@@ -21,8 +22,21 @@ use crate::{
 
 /// The names that coding agents give their shell tools. In any other tool, `command`, `description`
 /// and `timeout` are ordinary arguments.
-const SHELL_TOOLS: [&str; 6] =
-    ["Bash", "bash", "file_system.bash", "run_shell_command", "terminal", POWERSHELL_TOOL];
+const SHELL_TOOLS: [&str; 9] = [
+    "Bash",
+    "bash",
+    "file_system.bash",
+    "run_shell_command",
+    // VS Code types this tool's `command` into a terminal that is already open.
+    "send_to_terminal",
+    "Shell",
+    "terminal",
+    POWERSHELL_TOOL,
+    VS_CODE_TOOL,
+];
+
+/// VS Code's shell tool, whose model describes a command in `explanation` and `goal`.
+const VS_CODE_TOOL: &str = "run_in_terminal";
 
 /// The tools of Claude Code and Qwen Code that run a shell command in the background and stream its
 /// output. Without a `command`, they watch something else.
@@ -77,7 +91,11 @@ pub(super) struct ToolEvent {
     tool_name: String,
     #[serde(deserialize_with = "arguments")]
     tool_input: Map<String, Value>,
-    cwd: String,
+    /// Cursor leaves it empty or out, unless the model chooses a directory.
+    cwd: Option<String>,
+    /// The directories that are open in Cursor.
+    #[serde(default)]
+    workspace_roots: Vec<String>,
     /// The call's id has one of these names. Gemini CLI and Copilot CLI send none.
     tool_use_id: Option<String>,
     tool_call_id: Option<String>,
@@ -117,16 +135,14 @@ impl ToolEvent {
     }
 
     pub(super) fn call(&self) -> Result<ToolCall, CommandFailure> {
-        for (field, value) in [("tool_name", &self.tool_name), ("cwd", &self.cwd)] {
-            if is_blank(value) {
-                return Err(invalid(format!("`{field}` is empty")));
-            }
+        if is_blank(&self.tool_name) {
+            return Err(invalid("`tool_name` is empty"));
         }
 
         let tool = self.tool_name.as_str();
         let mut call = ToolCall {
             tool: tool.to_owned(),
-            cwd: self.cwd.clone(),
+            cwd: self.directory().to_owned(),
             command: None,
             starting_branch: None,
             input: self.tool_input.clone(),
@@ -144,16 +160,43 @@ impl ToolEvent {
             return Err(invalid(format!("the input of {tool} needs a string in `command`")));
         };
         call.command = Some(command);
-        // An approval covers neither of these, because models rewrite them for each attempt.
+        call.check_directory()?;
+
+        // An approval covers none of these, because models rewrite them for each attempt. Qwen
+        // Code's `risk` only asks for a review by Qwen Code itself.
         call.input.remove("timeout");
-        if let Some(Value::String(description)) = call.input.remove("description") {
+        call.input.remove("risk");
+        let description = if tool == VS_CODE_TOOL {
+            call.input.remove("goal");
+            call.input.remove("explanation")
+        } else {
+            call.input.remove("description")
+        };
+        if let Some(Value::String(description)) = description {
             call.description = description.replace('\0', "");
         }
         Ok(call)
     }
+
+    /// Empty if the agent names no directory.
+    fn directory(&self) -> &str {
+        let cwd = self.cwd.as_deref().unwrap_or_default();
+        match self.workspace_roots.first() {
+            Some(root) if !Path::new(cwd).is_absolute() => root,
+            Some(_) | None => cwd,
+        }
+    }
 }
 
 impl ToolCall {
+    /// Neither the shell rules nor an approver can judge a call without its directory.
+    pub(super) fn check_directory(&self) -> Result<(), CommandFailure> {
+        if is_blank(&self.cwd) {
+            return Err(invalid("`cwd` is empty"));
+        }
+        Ok(())
+    }
+
     pub(super) fn action(&self) -> &'static str {
         if self.command.is_some() { RUN_COMMAND } else { USE_TOOL }
     }

@@ -117,6 +117,9 @@ async fn inspect(
     // Changes nothing, but finds what makes the agent ignore its hooks.
     agent.format().replace(&text, &[expected], &is_ours).map_err(problem)?;
     gate.validate()?;
+    if gate.tools.is_none() && !gate.shell_only && matches!(agent, Agent::Claude | Agent::Copilot) {
+        lines.push(format!("Note: In VS Code, this hook holds every tool, so {REINSTALL}."));
+    }
 
     let authority = connection.open_for_agent().await?;
     lines.push(format!("Server: {}", authority.server));

@@ -35,6 +35,8 @@ pub(super) struct Wake {
 #[derive(Deserialize)]
 struct StopEvent {
     session_id: String,
+    /// Set by Cursor, which runs Claude Code's hooks.
+    cursor_version: Option<String>,
 }
 
 impl Wake {
@@ -57,7 +59,12 @@ impl Wake {
 
     /// Returns the message for the model as soon as any request is decided.
     async fn wait_for_decisions(self) -> Result<Option<String>, CommandFailure> {
-        let StopEvent { session_id } = payload::read()?;
+        let StopEvent { session_id, cursor_version } = payload::read()?;
+        if cursor_version.is_some() {
+            // Cursor would wait for this hook, and then ignore its exit code.
+            return Ok(None);
+        }
+
         let session = Session::new(Some(&session_id));
         if self.agent == Agent::Codex {
             // Codex 0.177.3 returns control to the model after a call has waited for 30 s. If the

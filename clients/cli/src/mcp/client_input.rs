@@ -68,6 +68,10 @@ async fn next_line(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Line> 
 
 fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
     let envelope = Envelope::read(&line);
+    if !envelope.is_response && !envelope.id.is_null() {
+        session.observe_request(&envelope.id, envelope.result_of.as_deref());
+    }
+
     match StdioMessage::classify(&line) {
         Err(why) => envelope.refuse(session, to_server, &format!("the line {why}")),
         // Its response would be mistaken for the result of the open call.
@@ -93,6 +97,8 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
             tokio::spawn(async move {
                 match session.check_answer(line.clone()).await {
                     Ok(()) => drop(to_server.send(line)),
+                    // JSON-RPC forbids a response to a notification.
+                    Err(why) if envelope.id.is_null() => log_refusal(&why),
                     Err(why) => envelope.refuse(&session, &to_server, &why),
                 }
             });
@@ -110,6 +116,10 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
     }
 }
 
+fn log_refusal(why: &str) {
+    log(format_args!("refused a message from the client: {}", Sentence(why)));
+}
+
 /// The fields needed to respond to a line. They never cause it to be forwarded, so parsing is
 /// lenient.
 #[derive(Default)]
@@ -120,6 +130,8 @@ struct Envelope {
     is_response: bool,
     /// The id of the request that the line cancels.
     cancels: Option<Value>,
+    /// The id of the task whose result the line asks for.
+    result_of: Option<String>,
 }
 
 impl Envelope {
@@ -128,13 +140,17 @@ impl Envelope {
         let message = message.and_then(json::members).unwrap_or_default();
         let id = message.get("id").and_then(|id| Self::parse_id(id));
         let method = message.get("method").and_then(|method| json::text(method));
-        let is_cancellation = method.as_deref() == Some("notifications/cancelled");
-        let params = if is_cancellation { message.get("params") } else { None };
-        let cancels =
-            params.and_then(|params| Self::parse_id(json::members(params)?.remove("requestId")?));
+        let param = |of_method: &str, name: &str| {
+            if method.as_deref() != Some(of_method) {
+                return None;
+            }
+            json::members(message.get("params").copied()?)?.remove(name)
+        };
+        let cancels = param("notifications/cancelled", "requestId").and_then(Self::parse_id);
+        let result_of = param("tasks/result", "taskId").and_then(json::text);
         let has_outcome = message.contains_key("result") || message.contains_key("error");
         let is_response = id.is_some() && method.is_none() && has_outcome;
-        Self { id: id.unwrap_or_default(), is_response, cancels }
+        Self { id: id.unwrap_or_default(), is_response, cancels, result_of }
     }
 
     fn parse_id(raw: &RawValue) -> Option<Value> {
@@ -144,7 +160,7 @@ impl Envelope {
 
     /// Sends an error to the side that waits for a response with this id.
     fn refuse(self, session: &Session, to_server: &ToServer, why: &str) {
-        log(format_args!("refused a message from the client: {}", Sentence(why)));
+        log_refusal(why);
         let error = json!({ "code": INVALID_REQUEST, "message": format!("approvalctl: {why}") });
         let response = json!({ "jsonrpc": "2.0", "id": self.id, "error": error });
         if self.is_response {

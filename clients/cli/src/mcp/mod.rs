@@ -47,6 +47,7 @@ mod client_input;
 mod schemas;
 mod server_output;
 mod session;
+mod tasks;
 
 /// How long the server's output is still copied after its exit. A process that it has left behind
 /// can keep the pipe open.

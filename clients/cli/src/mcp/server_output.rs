@@ -15,20 +15,27 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
-use super::{check::Report, schemas::Tool};
+use super::{check::Report, schemas::Tool, tasks::TaskEvent};
 
 /// The fields of a result or an error that are read. All others are skipped as they pass.
-const KEPT_FIELDS: [&str; 5] = ["code", "isError", "resultType", "task", "tools"];
+const KEPT_FIELDS: [&str; 7] =
+    ["code", "isError", "resultType", "status", "task", "taskId", "tools"];
+
+/// The notification with a task's state, which has the same fields as the result of `tasks/get`.
+const TASK_NOTIFICATION: &str = "notifications/tasks";
 
 const INVALID_RESPONSE: &str = "the server's response is invalid";
+pub(super) const UNFINISHED: &str = "the tool has not finished";
 
 /// The relevant parts of a server response.
 pub(super) struct Response {
+    /// Null for the notification that a task has ended.
     pub(super) id: Value,
     /// The result of the operation, if the request was a tool call.
     pub(super) report: Report,
     /// The tools, if the request was `tools/list`.
     pub(super) tools: Vec<Tool>,
+    pub(super) task: Option<TaskEvent>,
 }
 
 /// The fields of a message that matter, as far as it was parsed. Their values are interpreted only
@@ -38,6 +45,8 @@ struct Message {
     id: Option<Value>,
     result: Option<Fields>,
     error: Option<Fields>,
+    method: Option<Value>,
+    params: Option<Fields>,
     /// Whether the line is valid JSON.
     is_complete: bool,
 }
@@ -46,21 +55,49 @@ impl Message {
     /// `None` for a request of the server, whose id may equal one of the client's.
     fn response(self) -> Option<Response> {
         let report = match (&self.result, &self.error) {
-            (None, None) => return None,
+            (None, None) => return self.task_notification(),
             _ if !self.is_complete => Report::unknown(INVALID_RESPONSE),
             (_, Some(Fields::Object(error))) => report_for_error(error),
             (Some(Fields::Object(result)), None | Some(Fields::Null)) => report_for_result(result),
             _ => Report::unknown(INVALID_RESPONSE),
         };
 
-        let tools = match &self.result {
-            Some(Fields::Object(result)) => result.get("tools").and_then(|all| json::items(all)),
-            _ => None,
-        };
+        let result = self.result.as_ref().and_then(Fields::as_object);
+        let task = result.filter(|_| self.is_complete).and_then(task_event);
+        let tools = result.and_then(|result| json::items(result.fields.get("tools")?));
         let tools = tools.into_iter().flatten();
         let tools = tools.filter_map(|tool| serde_json::from_str(tool.get()).ok()).collect();
-        Some(Response { id: self.id?, report, tools })
+        Some(Response { id: self.id?, report, tools, task })
     }
+
+    fn task_notification(&self) -> Option<Response> {
+        if !self.is_complete || *self.method.as_ref()? != TASK_NOTIFICATION {
+            return None;
+        }
+        let task = task_event(self.params.as_ref()?.as_object()?);
+        let report = Report::unknown(UNFINISHED);
+        Some(Response { id: Value::Null, report, tools: Vec::new(), task })
+    }
+}
+
+fn task_event(result: &Object) -> Option<TaskEvent> {
+    if let Some(task) = result.fields.get("task") {
+        return json::text(json::members(task)?.get("taskId")?).map(TaskEvent::Started);
+    }
+
+    let text = |name: &str| json::text(result.fields.get(name)?);
+    let id = text("taskId")?;
+    if text("resultType").as_deref() == Some("task") {
+        return Some(TaskEvent::Started(id));
+    }
+    let report = match text("status")?.as_str() {
+        // A tool that returned an error has completed, too.
+        "completed" => report_for_result(result.tool_result.as_deref()?.as_object()?),
+        "failed" => Report::unknown("the task failed"),
+        "cancelled" => Report::unknown("the task was cancelled"),
+        _ => return None,
+    };
+    Some(TaskEvent::Ended(id, report))
 }
 
 /// No error code proves that the tool did not run. For example, the TypeScript SDK sends "invalid
@@ -75,12 +112,12 @@ fn report_for_error(error: &Object) -> Report {
 fn report_for_result(result: &Object) -> Report {
     // A task continues in the background (MCP 2025-11-25). With the type `input_required`, the tool
     // has not finished (MCP 2026-07-28).
-    let is_final = !result.contains_key("task")
+    let is_final = !result.fields.contains_key("task")
         && field::<String>(result, "resultType").is_none_or(|r| r.is_ok_and(|r| r == "complete"));
 
     match field(result, "isError") {
         Some(Ok(false)) | None if is_final => Report::succeeded("the tool returned no error"),
-        Some(Ok(false)) | None => Report::unknown("the tool has not finished"),
+        Some(Ok(false)) | None => Report::unknown(UNFINISHED),
         // SDKs turn any exception into `isError`, so such a tool may have done its work first.
         Some(Ok(true)) => Report::unknown("the tool returned an error"),
         Some(Err(_)) => Report::unknown(INVALID_RESPONSE),
@@ -88,7 +125,7 @@ fn report_for_result(result: &Object) -> Report {
 }
 
 fn field<T: DeserializeOwned>(object: &Object, name: &str) -> Option<serde_json::Result<T>> {
-    object.get(name).map(|value| serde_json::from_str(value.get()))
+    object.fields.get(name).map(|value| serde_json::from_str(value.get()))
 }
 
 impl<'de> Visitor<'de> for &mut Message {
@@ -104,6 +141,8 @@ impl<'de> Visitor<'de> for &mut Message {
                 "id" => self.id = Some(map.next_value()?),
                 "result" => map.next_value_seed(self.result.insert(Fields::Other))?,
                 "error" => map.next_value_seed(self.error.insert(Fields::Other))?,
+                "method" => self.method = Some(map.next_value()?),
+                "params" => map.next_value_seed(self.params.insert(Fields::Other))?,
                 _ => drop(map.next_value::<IgnoredAny>()?),
             }
         }
@@ -111,14 +150,28 @@ impl<'de> Visitor<'de> for &mut Message {
     }
 }
 
-/// The [`KEPT_FIELDS`] of an object that are not null.
-type Object = HashMap<String, Box<RawValue>>;
+#[derive(Default)]
+struct Object {
+    /// The [`KEPT_FIELDS`] that are not null.
+    fields: HashMap<String, Box<RawValue>>,
+    /// The field `result` of a task.
+    tool_result: Option<Box<Fields>>,
+}
 
 /// A result or an error, of any type.
 enum Fields {
     Object(Object),
     Null,
     Other,
+}
+
+impl Fields {
+    fn as_object(&self) -> Option<&Object> {
+        match self {
+            Self::Object(object) => Some(object),
+            Self::Null | Self::Other => None,
+        }
+    }
 }
 
 impl<'de> DeserializeSeed<'de> for &mut Fields {
@@ -148,12 +201,14 @@ impl<'de> Visitor<'de> for FieldsVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
-        let mut kept = Object::new();
+        let mut kept = Object::default();
         while let Some(name) = map.next_key::<String>()? {
-            if !KEPT_FIELDS.contains(&name.as_str()) {
+            if name == "result" {
+                map.next_value_seed(&mut **kept.tool_result.insert(Box::new(Fields::Other)))?;
+            } else if !KEPT_FIELDS.contains(&name.as_str()) {
                 map.next_value::<IgnoredAny>()?;
             } else if let Some(value) = map.next_value::<Option<Box<RawValue>>>()? {
-                kept.insert(name, value);
+                kept.fields.insert(name, value);
             }
         }
         Ok(Fields::Object(kept))

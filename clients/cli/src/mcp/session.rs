@@ -23,7 +23,8 @@ use super::{
     backlog::Backlog,
     check::{Checked, Checker, ConsumedApproval, Report},
     schemas::Schemas,
-    server_output::Response,
+    server_output::{Response, UNFINISHED},
+    tasks::{TaskEvent, Tasks},
 };
 
 /// The longest wait of one check. A longer wait takes several checks.
@@ -63,6 +64,7 @@ struct State {
     /// The calls that are not forwarded yet, and approved calls without a response, by [`key`].
     calls: HashMap<String, OpenCall>,
     schemas: Schemas,
+    tasks: Tasks,
     /// Closed when the newest call has had its first decision.
     newest_call: Option<oneshot::Receiver<()>>,
 }
@@ -70,7 +72,14 @@ struct State {
 struct OpenCall {
     cancelled: CancellationToken,
     /// Set once an approved call is forwarded.
-    result: Option<oneshot::Sender<Report>>,
+    result: Option<oneshot::Sender<Execution>>,
+}
+
+/// What became of an approved call.
+enum Execution {
+    Ended(Report),
+    /// The server has responded, but the tool continues as a task.
+    Task(oneshot::Receiver<Report>),
 }
 
 struct Call {
@@ -137,15 +146,26 @@ impl Session {
         self.state.lock().schemas.warning(tool, arguments?)
     }
 
+    /// Records a request of the client before the server receives it. `result_of` is the task
+    /// whose result it asks for.
+    pub(super) fn observe_request(&self, id: &Value, result_of: Option<&str>) {
+        self.state.lock().tasks.observe_request(&key(id), result_of);
+    }
+
     /// Records a server response before the client has received all of it.
-    pub(super) fn observe(&self, Response { id, report, tools }: Response) {
+    pub(super) fn observe(&self, Response { id, report, tools, task }: Response) {
         let mut state = self.state.lock();
         let key = key(&id);
         state.schemas.extend(tools);
         if state.calls.get(&key).is_some_and(|call| call.result.is_some())
             && let Some(OpenCall { result: Some(sender), .. }) = state.calls.remove(&key)
         {
-            let _ = sender.send(report);
+            let _ = sender.send(match task {
+                Some(TaskEvent::Started(task)) => Execution::Task(state.tasks.follow(task)),
+                Some(TaskEvent::Ended(..)) | None => Execution::Ended(report),
+            });
+        } else {
+            state.tasks.observe_response(&key, report, task);
         }
     }
 
@@ -204,8 +224,17 @@ impl Session {
     async fn serve(&self, call: &Call, checked: Checked, to_server: ToServer) {
         match self.permit(call, checked).await {
             Ok(Permit { approval: Some(approval), turn }) => {
-                let report = self.execute(call, to_server).await;
+                let execution = self.execute(call, to_server).await;
+                // A task can run for hours, and its client may never ask for the result.
                 drop(turn);
+                let report = match execution {
+                    Execution::Ended(report) => report,
+                    Execution::Task(result) => tokio::select! {
+                        biased;
+                        Ok(report) = result => report,
+                        () = self.server_gone.cancelled() => Report::unknown(UNFINISHED),
+                    },
+                };
                 self.checker.report(approval, report).await;
             }
             permit => {
@@ -281,7 +310,7 @@ impl Session {
     }
 
     /// Forwards a call whose approval is consumed.
-    async fn execute(&self, call: &Call, to_server: ToServer) -> Report {
+    async fn execute(&self, call: &Call, to_server: ToServer) -> Execution {
         let (sender, result) = oneshot::channel();
         if let Some(open) = self.state.lock().calls.get_mut(&key(&call.id)) {
             open.result = Some(sender);
@@ -299,7 +328,7 @@ impl Session {
         let unanswered = if is_forwarded {
             tokio::select! {
                 biased;
-                Ok(report) = result => return report,
+                Ok(execution) = result => return execution,
                 () = self.server_gone.cancelled() => {
                     Report::unknown("the server exited without a response")
                 }
@@ -310,6 +339,6 @@ impl Session {
         };
 
         self.state.lock().calls.remove(&key(&call.id));
-        unanswered
+        Execution::Ended(unanswered)
     }
 }

@@ -41,8 +41,10 @@ CHANNEL_OPTIONS = [
     ("grpc.http2.max_pings_without_data", 0),
     # Without these, a server that has recovered is not retried for up to two minutes.
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 2_000),
     ("grpc.max_reconnect_backoff_ms", 5_000),
+    # Despite its name, this is the timeout for connecting. It includes the TLS handshake, which a
+    # busy load balancer finishes late.
+    ("grpc.min_reconnect_backoff_ms", 10_000),
 ]
 
 METHODS = {
@@ -301,7 +303,9 @@ def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> _Address:
     """Raises ValueError if the URL is invalid, or would send the token in the clear."""
     if tokens.TOKEN_OR_JWT.search(url):
         raise ValueError("the URL looks like a token: pass the server's URL first")
-    parts = urlsplit(url)
+    # An address on this machine needs no scheme, because `approval-authority dev` exports none.
+    is_local_address = "://" not in url and _is_loopback(urlsplit(f"//{url}").hostname or "")
+    parts = urlsplit(f"http://{url}" if is_local_address else url)
     host = parts.hostname or ""
     if parts.scheme not in ("http", "https") or not host or parts.path.strip("/"):
         raise ValueError(f"{url}: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine")

@@ -159,6 +159,16 @@ def test_approval_replaces_claudes_own_prompt_only_on_request(options, tmp_path)
     assert machine.executed() == (["destroy"] if options else [])
 
 
+def test_qwens_repeated_command_may_omit_its_risk(tmp_path):
+    machine = Machine(Qwen, tmp_path)
+    machine.install("--wait", "0s")
+    tool, arguments = machine.agent.shell(COMMAND)
+    assert HELD in machine.run((tool, arguments | {"risk": True}))
+    machine.approver.decide_newest(machine.workspace)
+    machine.run((tool, arguments))
+    assert machine.executed() == ["destroy"]
+
+
 def test_claudes_powershell_tool_is_held(tmp_path):
     machine = Machine(Claude, tmp_path)
     # Claude Code offers the tool only if it finds `pwsh`.

@@ -191,3 +191,53 @@ fn pattern_allows_a_lookalike_of_an_allowed_tool() {
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"files.list"}}"#;
     assert_eq!(brief(&policy, ("POST /mcp", &[JSON], call)), "allow");
 }
+
+#[test]
+fn task_may_only_be_declined_while_a_tool_is_gated() {
+    let gated = policy(ROUTES);
+    let open = policy(
+        "[backends.api.mcp]\npath = '/mcp'\n[[backends.api.tools]]\ntool = '*'\nallow = true",
+    );
+
+    for (params, expected) in [
+        (r#""inputResponses":{"a":{"action":"decline"},"b":{"roots":[]}}"#, "allow"),
+        (r#""inputResponses":{},"_meta":{"io.modelcontextprotocol/clientInfo":{}}"#, "allow"),
+        (r#""inputResponses":{"a":{"action":"accept","content":{"name":"prod"}}}"#, "400"),
+        (r#""inputResponses":{"a":{"action":"decline"},"b":{"action":"accept"}}"#, "400"),
+        (r#""inputResponses":[{"action":"accept"}]"#, "400"),
+        (r#""input_responses":{"a":{"action":"accept"}}"#, "400"),
+        (r#""inputResponses":{},"_meta":{"database":"prod"}"#, "400"),
+        (r#""inputResponses":{}},"Params":{"inputResponses":{"a":{"action":"accept"}}"#, "400"),
+    ] {
+        let body = format!(
+            r#"{{"jsonrpc":"2.0","id":1,"method":"tasks/update","params":{{"taskId":"t",{params}}}}}"#
+        );
+        assert_eq!(brief(&gated, ("POST /mcp", &[JSON], &body)), expected, "{body}");
+        assert_eq!(brief(&open, ("POST /mcp", &[JSON], &body)), "allow", "{body}");
+
+        let without_version = body.replace(r#""jsonrpc":"2.0","#, "");
+        for body in [format!("[{body}]"), without_version, body] {
+            assert_eq!(brief(&gated, ("POST /open/x", &[JSON], &body)), expected, "{body}");
+        }
+    }
+}
+
+#[test]
+fn unknown_method_is_refused_while_a_tool_is_gated() {
+    let gated = policy(ROUTES);
+    for (method, expected) in [
+        (r#""method":"tasks/get""#, "allow"),
+        (r#""method":"notifications/cancelled""#, "allow"),
+        (r#""method":"tasks/steer""#, "400"),
+        (r#""method":"notifications/steer""#, "400"),
+        (r#""method":"ping","Method":"tasks/steer""#, "400"),
+        (r#""method":["tasks/update"]"#, "400"),
+    ] {
+        let body = format!(r#"{{"jsonrpc":"2.0",{method}}}"#);
+        for line in ["POST /mcp", "POST /open/x"] {
+            assert_eq!(brief(&gated, (line, &[JSON], &body)), expected, "{line} {body}");
+        }
+    }
+
+    assert_eq!(brief(&gated, ("POST /open/x", &[JSON], r#"{"method":"card"}"#)), "allow");
+}

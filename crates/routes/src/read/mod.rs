@@ -4,6 +4,7 @@ pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod field_names;
 pub(crate) mod form_fields;
+mod mcp_methods;
 pub(crate) mod multipart;
 pub(crate) mod parsed;
 pub(crate) mod path;

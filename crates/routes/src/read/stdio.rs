@@ -16,8 +16,8 @@ pub struct InvalidLine(String);
 pub enum StdioMessage<'a> {
     /// The policy's tools decide.
     ToolCall { id: Value, name: String, arguments: Option<&'a RawValue> },
-    /// A response to the server that could determine what a tool does. It is allowed only if the
-    /// policy gates no tool.
+    /// An answer to the server's question, or an unknown method. Either could determine what a
+    /// tool does, so it is allowed only if the policy gates no tool.
     Answer,
     /// A message that is allowed under every policy.
     Other,
@@ -35,7 +35,9 @@ impl<'a> StdioMessage<'a> {
             McpMessage::ToolCall(ToolCall { client, name, arguments, .. }) => {
                 Ok(Self::ToolCall { id: client.id, name, arguments })
             }
-            McpMessage::Response(Response::Alone | Response::InBatch) => Ok(Self::Answer),
+            McpMessage::Response(Response::Alone | Response::InBatch) | McpMessage::Steering(_) => {
+                Ok(Self::Answer)
+            }
             McpMessage::Response(Response::InToolCall) => {
                 Err(InvalidLine(EXTRA_FIELD_ERROR.to_owned()))
             }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, value::RawValue};
 use uuid::Uuid;
 
-use super::{form_fields::member, path::is_same};
+use super::{form_fields::member, mcp_methods, path::is_same};
 use crate::{Routes, build::tool_meta::BoundMeta};
 
 /// The fields of a JSON-RPC request. An approval would not cover any others.
@@ -29,6 +29,10 @@ pub const ELICITATION_KEY_PREFIX: &str = "approval-";
 const BATCH_ERROR: &str = "must not contain a tool call or a response in a batch";
 const RESPONSE_ERROR: &str =
     "must not be a response to the server, which could change what a tool does";
+const TASK_ANSWER_ERROR: &str =
+    "must not answer a task's question, which could change what a tool does; it can only decline";
+const UNKNOWN_METHOD_ERROR: &str =
+    "must have a known MCP method, because another one could change what a tool does";
 pub(super) const EXTRA_FIELD_ERROR: &str = "must have only JSON-RPC fields in a tool call";
 
 /// The fields of a message.
@@ -65,6 +69,9 @@ pub(crate) enum McpMessage<'a> {
     ToolCall(ToolCall<'a>),
     /// A response to the server that could change what a tool does.
     Response(Response),
+    /// A request or a notification that could change what a tool does. If a tool is gated, it is
+    /// refused for this reason.
+    Steering(&'static str),
     Other,
 }
 
@@ -100,6 +107,8 @@ impl<'a> McpMessage<'a> {
             }
             if answers_server_question(&message) {
                 found = Self::Response(Response::InBatch);
+            } else if let Some(why) = steers_tool(&message) {
+                found = Self::Steering(why);
             }
         }
         Ok(found)
@@ -110,7 +119,7 @@ impl<'a> McpMessage<'a> {
             (true, true) => Self::Response(Response::InToolCall),
             (true, false) => Self::Response(Response::Alone),
             (false, true) => Self::ToolCall(ToolCall::parse(message)?),
-            (false, false) => Self::Other,
+            (false, false) => steers_tool(message).map_or(Self::Other, Self::Steering),
         })
     }
 }
@@ -118,7 +127,7 @@ impl<'a> McpMessage<'a> {
 impl Routes {
     /// The tool call in a message. If any tool is gated, a client's response to a question from the
     /// server is refused: the gated tool may have asked, and the response could change the
-    /// tool's effect.
+    /// tool's effect. The same goes for an answer to a task, and for an unknown method.
     pub(crate) fn check_message<'a>(
         &self,
         message: McpMessage<'a>,
@@ -129,10 +138,11 @@ impl Routes {
                 Response::Alone | Response::InToolCall => RESPONSE_ERROR.to_owned(),
                 Response::InBatch => BATCH_ERROR.to_owned(),
             }),
+            McpMessage::Steering(why) if self.index.has_gated_tools => Err(why.to_owned()),
             McpMessage::Response(Response::InToolCall) => Err(EXTRA_FIELD_ERROR.to_owned()),
-            McpMessage::Response(Response::Alone | Response::InBatch) | McpMessage::Other => {
-                Ok(None)
-            }
+            McpMessage::Response(Response::Alone | Response::InBatch)
+            | McpMessage::Steering(_)
+            | McpMessage::Other => Ok(None),
         }
     }
 }
@@ -250,11 +260,45 @@ fn is_root(value: &RawValue) -> bool {
         })
 }
 
-/// Whether any field that a server may read as the method names a tool call.
+/// Every field that a server may read as the method. Empty for a value that is not a string.
+fn methods(message: &Message<'_>) -> Vec<String> {
+    let fields = message.iter().filter(|(name, _)| is_same(name, "method"));
+    fields.map(|(_, method)| json::text(method).unwrap_or_default()).collect()
+}
+
 fn calls_tool(message: &Message<'_>) -> bool {
-    let mut methods = message.iter().filter(|(name, _)| is_same(name, "method"));
-    methods
-        .any(|(_, method)| json::text(method).is_some_and(|method| is_same(&method, "tools/call")))
+    methods(message).iter().any(|method| is_same(method, "tools/call"))
+}
+
+/// Why a message that calls no tool could still change what a tool does. A task's id does not say
+/// which tool runs.
+fn steers_tool(message: &Message<'_>) -> Option<&'static str> {
+    methods(message).iter().find_map(|method| {
+        if is_same(method, mcp_methods::TASK_UPDATE) {
+            (!only_declines(message)).then_some(TASK_ANSWER_ERROR)
+        } else if mcp_methods::HARMLESS.contains(&method.as_str()) {
+            None
+        } else {
+            // The body of an ordinary API can have a field `method`, too.
+            is_json_rpc(message).then_some(UNKNOWN_METHOD_ERROR)
+        }
+    })
+}
+
+/// Whether a `tasks/update` has only the answers that a response to the server may have.
+fn only_declines(update: &Message<'_>) -> bool {
+    let params = update.get("params").and_then(|params| json::members(params));
+    let Some(params) = params else { return false };
+    update.keys().all(|name| JSON_RPC_FIELDS.contains(&name.as_str()))
+        && params.iter().all(|(name, value)| match name.as_str() {
+            "taskId" => true,
+            "_meta" => json::members(value)
+                .is_some_and(|meta| BoundMeta::of(meta).is_none_or(|meta| meta.is_conversation)),
+            INPUT_RESPONSES_PARAM => json::members(value).is_some_and(|answers| {
+                answers.into_values().all(|answer| is_empty_or_no(answer) || lists_roots(answer))
+            }),
+            _ => false,
+        })
 }
 
 #[cfg(test)]

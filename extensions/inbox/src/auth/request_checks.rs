@@ -7,7 +7,7 @@ use approval_service::urls::PublicUrl;
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -102,7 +102,11 @@ async fn check_host(
     }
     let host = allowed.0.join(" or ");
     let message = format!("This page answers only to {host}: see inbox.public_url.\n");
-    (StatusCode::MISDIRECTED_REQUEST, message).into_response()
+    // Load balancers such as GKE's Ingress check `/` by address, and accept only 200.
+    let is_health_check =
+        request.uri().path() == "/" && [Method::GET, Method::HEAD].contains(request.method());
+    let status = if is_health_check { StatusCode::OK } else { StatusCode::MISDIRECTED_REQUEST };
+    (status, message).into_response()
 }
 
 #[cfg(test)]

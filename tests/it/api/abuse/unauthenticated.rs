@@ -2,13 +2,16 @@
 //! connection.
 
 use approval_service::transport::limits::Limits;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{
     Code, Status, Streaming,
     transport::{Channel, Endpoint},
 };
-use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_client::HealthClient};
+use tonic_health::pb::{
+    HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
+    health_client::HealthClient,
+};
 use tonic_reflection::pb::v1::{
     ServerReflectionRequest, ServerReflectionResponse,
     server_reflection_client::ServerReflectionClient, server_reflection_request::MessageRequest,
@@ -20,6 +23,7 @@ use super::{
     server,
 };
 use crate::{
+    fixture::Fixture,
     harness::{TestServer, assert_error},
     poll::eventually,
     server::LIMITS,
@@ -134,4 +138,16 @@ async fn unauthenticated_requests_have_a_small_size_limit() {
 
     assert_eq!(check(4_000).await, Code::NotFound);
     assert_eq!(check(4_200).await, Code::OutOfRange);
+}
+
+#[tokio::test]
+async fn unknown_service_can_be_watched_but_not_checked() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let mut health = HealthClient::new(connect(&server).await);
+    let unknown = HealthCheckRequest { service: "shop.Orders".to_owned() };
+
+    let mut statuses = health.watch(unknown.clone()).await.unwrap().into_inner();
+    assert_eq!(statuses.message().await.unwrap().unwrap().status(), ServingStatus::ServiceUnknown);
+    assert_eq!(health.check(unknown).await.unwrap_err().code(), Code::NotFound);
+    assert!(statuses.message().now_or_never().is_none(), "the call stays open");
 }

@@ -25,6 +25,7 @@ use crate::{
 mod abandoned;
 mod ci_terminal;
 mod directory;
+mod github;
 mod input;
 
 const GATED: &[&str] = &["w1", "delete_workspace"];

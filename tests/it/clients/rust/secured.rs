@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use approval_client::{Builder, Error, Gate};
+use tokio::{io::AsyncReadExt, net::TcpListener, time::timeout};
 
 use super::{call_error, operation, pending};
 use crate::{certificates::Authority, database::Database, program::Token, server::ServerBuilder};
@@ -40,5 +41,25 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
         let untrusted = untrusted.deadline(Duration::from_secs(2));
         let error = call_error(ask(untrusted.token_file(token.path())).await);
         assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn slow_handshake_is_not_abandoned() {
+    let balancer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let gate = Gate::builder(format!("https://{}", balancer.local_addr().unwrap()))
+        .ca_certificates(Authority::new("servers").pem())
+        .deadline(Duration::from_secs(60));
+    let gate = gate.connect().await.unwrap();
+    let stays_open = async {
+        let (mut connection, _) = balancer.accept().await.unwrap();
+        let mut hello = Vec::new();
+        timeout(Duration::from_secs(3), connection.read_to_end(&mut hello)).await.is_err()
+    };
+
+    tokio::select! {
+        answer = async { gate.require(operation("w1")).await } => panic!("{:?}", answer.err()),
+        stays_open = stays_open => assert!(stays_open),
     }
 }

@@ -44,6 +44,34 @@ async fn link_prompt_and_tap_approve_a_request() {
     phone.see("Terminals cannot sign in here").await;
 }
 
+/// KeePassXC 2.7.12 sets both flags for the passkeys that earlier versions created without them.
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn changed_backup_flags_sign_in_but_a_repeated_counter_does_not() {
+    let site = PasskeyInbox::new().await;
+    let mut phone = site.phone_of("maria").await;
+    let key = phone.authenticator("getCredentials", json!({})).await["credentials"][0].take();
+    assert_eq!(key["backupEligibility"], false);
+    let flags = |is_set: bool| json!({"credentialId": key["credentialId"], "backupEligibility": is_set, "backupState": is_set});
+
+    phone.authenticator("setCredentialProperties", flags(true)).await;
+    let signed = signed_login(&site, &mut phone).await;
+    let reply = site.post("/login", "", &signed).await;
+    assert!(reply.cookie.is_some(), "{}", reply.text);
+
+    set_counter(&mut phone, key["signCount"].as_i64().unwrap()).await;
+    let repeated = signed_login(&site, &mut phone).await;
+    site.post("/login", "", &repeated).await.assert_refused("may have been copied");
+
+    // The reverse: it was registered with the flags, and another app has it without them.
+    let registered = "UPDATE approval_authority.passkeys SET credential = jsonb_set(credential, '{cred,backup_eligible}', 'true')";
+    site.database.execute(registered).await;
+    phone.authenticator("setCredentialProperties", flags(false)).await;
+    let signed = signed_login(&site, &mut phone).await;
+    let reply = site.post("/login", "", &signed).await;
+    assert!(reply.cookie.is_some(), "{}", reply.text);
+}
+
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn challenge_works_once_on_any_server_and_for_one_origin() {

@@ -189,7 +189,8 @@ async fn the_chart_serves_callers_and_the_page() {
             .await;
     }
     let (status, page) = get(inbox, "/").await;
-    assert_eq!(status, 421, "{page}");
+    assert_eq!(status, 200, "GKE's Ingress checks this path by address: {page}");
+    assert_eq!(get(inbox, "/login").await.0, 421);
     assert!(page.contains("answers only to approvals.test"), "{page}");
     assert!(
         pod.root.path().join("run/checkpoints/evidence.checkpoints").exists(),
@@ -368,4 +369,23 @@ async fn admin_port_is_closed_until_the_guide_opens_it_for_prometheus() {
     let example: Value = serde_saphyr::from_str(block.trim_start_matches("yaml")).unwrap();
     values["admin"] = example["admin"].clone();
     assert_eq!(json!(admin_port_sources(&values).await), json!([example["admin"]["allowFrom"]]));
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn each_service_takes_its_own_annotations() {
+    let grpc = json!({"cloud.google.com/app-protocols": r#"{"grpc":"HTTP2"}"#});
+    let page = json!({"cloud.google.com/neg": r#"{"ingress":true}"#});
+    let values = json!({
+        "image": {"repository": "registry.test/approval-authority"},
+        "policy": policy_text(),
+        "serviceAnnotations": grpc,
+        "inbox": {"host": "approvals.test", "serviceAnnotations": page},
+    });
+
+    let objects = rendered(&tool("helm"), &values).await;
+
+    let services = objects.iter().filter(|object| object["kind"] == "Service");
+    let annotations: Vec<_> = services.map(|one| &one["metadata"]["annotations"]).collect();
+    assert_eq!(annotations, [&grpc, &page]);
 }

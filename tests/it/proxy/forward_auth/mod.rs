@@ -23,6 +23,7 @@ mod outages;
 mod outcomes;
 mod path_variants;
 mod protocol;
+mod traefik;
 mod waiting;
 
 const ROUTES: &str = r#"

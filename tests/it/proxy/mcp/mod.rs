@@ -23,6 +23,7 @@ use crate::{
 mod both_paths;
 mod holding;
 mod reference_servers;
+mod tasks;
 mod transport;
 
 /// Ends a test that would otherwise hang.

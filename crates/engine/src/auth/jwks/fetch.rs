@@ -200,7 +200,9 @@ impl Refresher {
 
     /// The keys, and their lifetime if the response sets one.
     async fn fetch(&self) -> Result<(KeySet, Option<Duration>)> {
-        let get = self.client.get(self.url.clone()).header(header::ACCEPT, "application/json");
+        // Kubernetes' API server offers only the first type, which RFC 7517 registers.
+        let types = "application/jwk-set+json, application/json";
+        let get = self.client.get(self.url.clone()).header(header::ACCEPT, types);
         let mut response = get.send().await?;
         if response.status() != StatusCode::OK {
             bail!("{} returned {}", self.url, response.status());

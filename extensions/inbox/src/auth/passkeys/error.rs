@@ -28,7 +28,7 @@ pub(crate) enum PasskeyError {
     #[error("This passkey belongs to somebody else. Use your own.")]
     OtherPerson,
     #[error(
-        "This passkey may have been copied: its counter or its backup setting has changed unexpectedly. Ask for a new invitation."
+        "This passkey may have been copied: its counter has not increased. Ask for a new invitation."
     )]
     PossibleCopy,
     #[error("The passkey prompt was for something else. Try again.")]
@@ -65,8 +65,7 @@ impl From<WebauthnError> for PasskeyError {
             WebauthnError::MismatchedChallenge => Self::WrongChallenge,
             WebauthnError::InvalidRPOrigin | WebauthnError::InvalidRPIDHash => Self::WrongOrigin,
             WebauthnError::UserNotVerified => Self::NotVerified,
-            WebauthnError::CredentialPossibleCompromise
-            | WebauthnError::CredentialBackupEligibilityInconsistent => Self::PossibleCopy,
+            WebauthnError::CredentialPossibleCompromise => Self::PossibleCopy,
             _ => Self::InvalidResponse,
         }
     }

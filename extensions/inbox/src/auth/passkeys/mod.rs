@@ -31,6 +31,10 @@ use super::session::{key_hash, new_key};
 mod challenge;
 mod error;
 
+/// The flags in the authenticator data (WebAuthn Level 3, section 6.1).
+const FLAGS_OFFSET: usize = 32;
+const BACKUP_ELIGIBLE_FLAG: u8 = 1 << 3;
+
 /// The secret of a new invitation. The database stores only its hash.
 pub struct InvitationSecret(String);
 
@@ -256,8 +260,7 @@ impl Passkeys {
         let record = logins.passkey_by_credential(credential.get_credential_id()).await?;
         let record = record.ok_or(PasskeyError::UnknownKey)?;
         check_owner(&record, person, credential.get_user_unique_id())?;
-        let key: Passkey = serde_json::from_value(record.credential.clone().unwrap_or_default())
-            .map_err(PasskeyError::internal)?;
+        let key = key_for(record.credential.clone().unwrap_or_default(), &credential)?;
 
         let principal = &record.principal;
         let passkey = record.id;
@@ -295,6 +298,19 @@ impl Passkeys {
             }
         }
     }
+}
+
+/// The stored key, with the backup eligibility that the response claims.
+///
+/// The library refuses a change of that flag, but KeePassXC 2.7.12 sets it for existing passkeys,
+/// and two apps that share a passkey can disagree. Without attestation, the flag proves nothing.
+fn key_for(mut stored: Value, credential: &PublicKeyCredential) -> Result<Passkey, PasskeyError> {
+    let flags = credential.response.authenticator_data.get(FLAGS_OFFSET);
+    let flags = flags.ok_or(PasskeyError::InvalidResponse)?;
+    if let Some(is_eligible) = stored.pointer_mut("/cred/backup_eligible") {
+        *is_eligible = (flags & BACKUP_ELIGIBLE_FLAG != 0).into();
+    }
+    serde_json::from_value(stored).map_err(PasskeyError::internal)
 }
 
 fn assertion(id: Uuid, key: &Passkey, credential: &PublicKeyCredential) -> Option<Assertion> {

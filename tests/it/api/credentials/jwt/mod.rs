@@ -26,6 +26,7 @@ use crate::{
 
 mod claimed_names;
 mod forged_tokens;
+mod kubernetes;
 
 /// Two issuers each have a requester named Alice. A group of the first issuer decides.
 const BINDINGS: &str = r#"

@@ -1,0 +1,34 @@
+"""A FastMCP server whose tools run as tasks. It logs each database that it drops.
+
+usage: python task_server.py LOG
+"""
+
+import sys
+
+from fastmcp import Context, FastMCP
+from fastmcp_tasks import TasksExtension
+from mcp_types import ElicitRequest, ElicitRequestFormParams, InputRequiredResult
+
+server = FastMCP("databases")
+server.add_extension(TasksExtension())
+
+
+@server.tool(task=True)
+async def drop_database(context: Context, name: str = "") -> str | InputRequiredResult:
+    if not name and not context.input_responses:
+        schema = {"type": "object", "properties": {"name": {"type": "string"}}}
+        question = ElicitRequestFormParams(message="Which database?", requested_schema=schema)
+        return InputRequiredResult(input_requests={"which": ElicitRequest(params=question)})
+
+    if not name:
+        answer = context.input_responses["which"]
+        if answer.action != "accept":
+            return "kept all"
+        name = answer.content["name"]
+
+    with open(sys.argv[1], "a") as log:
+        print(name, file=log)
+    return f"dropped {name}"
+
+
+server.run(show_banner=False)
