@@ -43,8 +43,7 @@ impl Policy {
 
     /// Resuming needs a trusted principal, and a recent login if any action does.
     fn has_holder_who_can_resume(&self, binding: &Binding) -> bool {
-        let trusted =
-            binding.principals.iter().filter(|one| !self.people().is_distrusted(one));
+        let trusted = binding.principals.iter().filter(|one| !self.people().is_distrusted(one));
         let mut holders = trusted.map(Principal::to_string).chain(binding.group_names());
         holders.any(|name| {
             !self.has_confirmations() || !WITHOUT_LOGIN.iter().any(|one| name.starts_with(one))
