@@ -255,10 +255,8 @@ mod tests {
 
     #[test]
     fn requester_is_corrected_only_to_a_name_that_matches() {
-        let reader = Actor {
-            principal: Principal::parse("corp:7").unwrap(),
-            alias: Alias::parse("olga@corp.example").ok(),
-        };
+        let reader =
+            Actor::new(Principal::parse("corp:7").unwrap(), Alias::parse("olga@corp.example").ok());
         let sam = Some("sam@corp.example");
 
         for (typed, expected) in [

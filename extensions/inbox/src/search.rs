@@ -8,7 +8,7 @@ use approval_core::{
     error::Error,
 };
 use approval_display::{
-    scan::{normalise, searchable_text},
+    scan::{find_matches, normalise, searchable_text},
     short_id,
 };
 use approval_policy::{Policy, title::Style};
@@ -152,7 +152,7 @@ fn operation_matches<'a>(
         word == id
             || word == short_id(&id)
             || (has_failed && word == "failed")
-            || text.contains(word)
+            || !find_matches(&text, word).is_empty()
     })
 }
 

@@ -15,8 +15,10 @@ use crate::{
     server::{Process, policy_text, write_deployment},
 };
 
+type Save = fn(&str) -> Vec<u8>;
+
 /// Ways to save a text.
-const FORMS: [(&str, fn(&str) -> Vec<u8>); 4] = [
+const FORMS: [(&str, Save); 4] = [
     ("a byte order mark", |text| format!("\u{feff}{text}").into_bytes()),
     ("no final newline", |text| text.trim_end().into()),
     ("CRLF", |text| text.replace('\n', "\r\n").into_bytes()),

@@ -131,6 +131,18 @@ async fn search_finds_actions_quoted_words_and_accented_letters() {
 }
 
 #[tokio::test]
+async fn search_matches_across_colour_codes() {
+    let site = OidcInbox::new().await;
+    let plan = json!({ "plan": "will be de\u{1b}[31mstroyed\u{1b}[0m" });
+    site.backend.require_pending(request_with("w1", "secret_write", plan)).await;
+    site.request("w2", "delete_workspace").await;
+
+    let page = Reader::new(&site, "alice", &["approvers"]).await.read("/?words=destroyed").await;
+
+    check(&page, &["<bdi>w1"], &["<bdi>w2"]);
+}
+
+#[tokio::test]
 async fn action_filter_offers_a_pending_action_that_the_policy_does_not_list() {
     let policy = (policy_text() + APPROVERS).set("unlisted_actions", "gate");
     let site = OidcInbox::on(Database::new().await, &policy, "").await;

@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_api::text_file;
 use approval_core::error::Error;
 use approval_runtime::telemetry::outage::Outage;
 use approval_service::{
@@ -342,10 +343,10 @@ impl OidcProvider {
     /// The client's secret. Read each time, so that it can be replaced without a restart.
     async fn secret(&self) -> Result<Option<String>, LoginError> {
         let Some(file) = &self.secret_file else { return Ok(None) };
-        match tokio::fs::read_to_string(file).await {
-            Ok(secret) => Ok(Some(secret.trim().to_owned())),
-            Err(error) => Err(LoginError::Secret(error.to_string())),
-        }
+        let failure = |error: std::io::Error| LoginError::Secret(error.to_string());
+
+        let bytes = tokio::fs::read(file).await.map_err(failure)?;
+        Ok(Some(text_file::decode(&bytes).map_err(failure)?.trim().to_owned()))
     }
 
     async fn endpoints(&self) -> Result<ProviderMetadata, LoginError> {

@@ -288,19 +288,17 @@ async fn fail_over_in_doubt(does_commit_survive: bool) -> (Outcome, Result<Outco
     let is_waiting = "SELECT count(*) FROM pg_stat_activity AS a JOIN pg_locks AS l USING (pid)
         WHERE a.wait_event = 'SyncRep' AND l.relation = 'approval_authority.events'::regclass
             AND l.mode = 'RowExclusiveLock'";
-    let start_call = async || {
-        let in_doubt = backend.ask_in_background(call.clone());
-        old.until_count(is_waiting, 1..).await;
-        in_doubt
-    };
 
     let (in_doubt, (primary, promoted)) = if does_commit_survive {
-        let in_doubt = start_call().await;
+        let in_doubt = backend.ask_in_background(call.clone());
+        old.until_count(is_waiting, 1..).await;
         pair.until_replicated().await;
         (in_doubt, pair.promote().await)
     } else {
         let clusters = pair.promote().await;
-        (start_call().await, clusters)
+        let in_doubt = backend.ask_in_background(call.clone());
+        old.until_count(is_waiting, 1..).await;
+        (in_doubt, clusters)
     };
     name.redirect(&database_of(&promoted).url);
     signal(&processes(&primary), Signal::SIGKILL);

@@ -98,5 +98,6 @@ fn problem(user: &CurrentUser, error: &Error) -> Problem {
         status: StatusCode::NOT_FOUND,
         text: "It may be in another namespace, or you may not have access to it.".to_owned(),
         next: ("Show the active stops", link("/stops", &user.namespace, &[])),
+        alternative: None,
     }
 }
