@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
+    actor::{Actor, ClaimedNames},
     budget::{Charge, Excess},
     cancellation::CancelCause,
     operation::Operation,
@@ -18,7 +19,6 @@ use super::{
     violation::Violation,
     workspace::{Placement, Tags},
 };
-use crate::approval::people::{Actor, ClaimedNames};
 
 /// The terms of a request, which the policy sets when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]

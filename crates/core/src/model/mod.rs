@@ -1,6 +1,7 @@
 //! The plain types that the rules read and return. Other modules use them through the re-exports in
 //! [`approval`](crate::approval).
 
+pub(crate) mod actor;
 pub(crate) mod amount;
 pub(crate) mod approval;
 pub(crate) mod budget;

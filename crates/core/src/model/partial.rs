@@ -13,12 +13,12 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
+    actor::{Actor, ClaimedNames},
     approval::{Approval, ApprovalKey, ApprovalStatus, Request},
     event::{Entry, Event},
     operation::OperationKey,
     series::SeriesHash,
 };
-use crate::approval::people::{Actor, ClaimedNames};
 
 /// An entry that is about to be appended to a log.
 pub type NewEntry = Entry<PartialApproval>;

@@ -6,8 +6,7 @@ use approval_api::names::{Alias, Principal, Text};
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::{approval::Approval, series::Run};
-use crate::approval::people::ClaimedNames;
+use super::{actor::ClaimedNames, approval::Approval, series::Run};
 
 /// The result of reading an approval, or of a command on it. Rules take only the [`Approval`].
 #[derive(Clone, Debug, PartialEq, Eq)]

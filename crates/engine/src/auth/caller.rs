@@ -22,9 +22,9 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    Access, Credential, Identity, MAX_LOGIN_AGE, ReadScope, Scope,
+    Access, Credential, Identity, ReadScope, Scope,
     commit_permissions::Commits,
-    jwt,
+    fresh_login::check_login,
     permissions::{Grant, GrantedFor, Rpc},
 };
 use crate::call_state::CallState;
@@ -38,17 +38,6 @@ pub struct VerdictInput {
     pub last_run: Option<Timestamp>,
     pub allow_retry: bool,
     pub signature: Option<Box<Signature>>,
-}
-
-/// Whether a login was in the last five minutes. An issuer's clock may be slightly ahead of ours.
-fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
-    let age = now.duration_since(login);
-    age <= MAX_LOGIN_AGE && age >= -jwt::LEEWAY
-}
-
-/// Fails with [`Error::LoginRequired`] unless there is a fresh login.
-pub(super) fn check_login(login: Option<Timestamp>, now: Timestamp) -> Result<(), Error> {
-    if login.is_some_and(|time| is_fresh(time, now)) { Ok(()) } else { Err(Error::LoginRequired) }
 }
 
 /// An authenticated caller, making a call under the current policy. It comes only from a credential
@@ -433,20 +422,5 @@ impl Caller {
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
         let listed = self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index));
         listed.chain(&self.captured_bindings)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use jiff::SignedDuration;
-
-    use super::*;
-
-    #[test]
-    fn a_login_is_fresh_for_five_minutes() {
-        let login = Timestamp::UNIX_EPOCH;
-        let after = |seconds| is_fresh(login, login + SignedDuration::from_secs(seconds));
-        assert!(after(0) && after(300) && !after(301));
-        assert!(after(-30) && !after(-3600), "the issuer's clock can be a little ahead");
     }
 }

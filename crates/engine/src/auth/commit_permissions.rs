@@ -14,7 +14,7 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{
     Access, Caller,
-    caller::check_login,
+    fresh_login::check_login,
     permissions::{Grant, READERS_AND_REQUESTER, refusal},
 };
 use crate::{

@@ -1,4 +1,4 @@
-//! The names that a token claims for its holder, such as an email address.
+//! Matches the names that a token claims for its holder, such as an email address.
 //!
 //! Users may be able to edit these claims at their identity provider. So a match only ever refuses
 //! something: a self-approval, a second verdict, the lifting of a denial or an escape from a stop.
@@ -7,43 +7,12 @@
 //! Two addresses match only if they are equal, because a platform cannot list all its users who
 //! share a mailbox name. A bare name, such as `sam`, matches `sam@` at any domain.
 
-use std::fmt;
-
-use approval_api::names::Alias;
-use serde::{Deserialize, Serialize};
-
-use super::target::{Name, normalize};
-
-/// Further names are ignored. Each verdict stores its approver's names.
-const MAX_NAMES: usize = 6;
-
-/// The names in a token's `email`, `preferred_username` and `upn` claims.
-#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct ClaimedNames(Box<[Alias]>);
-
-/// Skips duplicates, and values that are not valid names.
-impl<'a> FromIterator<&'a str> for ClaimedNames {
-    fn from_iter<I: IntoIterator<Item = &'a str>>(values: I) -> Self {
-        let mut names = Vec::new();
-        for name in values.into_iter().filter_map(|value| Alias::parse(value).ok()) {
-            if names.len() < MAX_NAMES && !names.contains(&name) {
-                names.push(name);
-            }
-        }
-        Self(names.into())
-    }
-}
+use super::{
+    ClaimedNames,
+    target::{Name, normalize},
+};
 
 impl ClaimedNames {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(Alias::as_str)
-    }
-
     /// Whether any of them matches any of `others`.
     pub(super) fn match_any<'a>(&self, mut others: impl Iterator<Item = &'a str>) -> bool {
         if self.is_empty() {
@@ -88,16 +57,9 @@ fn comparable(text: &str) -> String {
     normalize(text).replace('+', "_")
 }
 
-/// Leaves out the names, so that they cannot reach a log.
-impl fmt::Debug for ClaimedNames {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ClaimedNames({})", self.0.len())
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use approval_api::names::{OnBehalfOf, Principal};
+    use approval_api::names::{Alias, OnBehalfOf, Principal};
 
     use super::*;
     use crate::approval::people::{Actor, People, Person, target::Target};

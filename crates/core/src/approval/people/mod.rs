@@ -12,9 +12,9 @@ use std::{
 use approval_api::names::{Alias, OnBehalfOf, Principal};
 use serde::Deserialize;
 
-pub use self::claimed_names::ClaimedNames;
 use self::{disjoint_sets::DisjointSets, index::PeopleIndex};
 use super::case_fold::{Words, fold, personal_part, without_mail_domains};
+pub use crate::model::actor::{Actor, ClaimedNames};
 
 mod claimed_names;
 mod disjoint_sets;
@@ -61,16 +61,6 @@ pub struct Person {
     pub aliases: Vec<Alias>,
 }
 
-/// A principal, and the other names in its credential.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Actor {
-    pub principal: Principal,
-    /// The value of the issuer's `alias_claim`, or several as [`join_aliases`] writes them.
-    pub alias: Option<Alias>,
-    /// Unlike the alias, these may be the user's own choice, so they can only cause refusals.
-    pub claimed_names: ClaimedNames,
-}
-
 /// Joins the values of an issuer's `alias_claim` into one alias. Skips values that are not valid
 /// names or would exceed the length limit.
 pub fn join_aliases(values: &[&str]) -> Option<Alias> {
@@ -96,16 +86,6 @@ struct ResolvedActor<'a> {
 }
 
 impl Actor {
-    /// An actor without claimed names.
-    pub fn new(principal: Principal, alias: Option<Alias>) -> Self {
-        Self { principal, alias, claimed_names: ClaimedNames::default() }
-    }
-
-    /// A principal that the policy names, or whose credential has no alias.
-    pub fn without_alias(principal: &Principal) -> Self {
-        Self::new(principal.clone(), None)
-    }
-
     /// The values of the issuer's `alias_claim`.
     pub(super) fn aliases(&self) -> impl Iterator<Item = &str> {
         self.alias.iter().flat_map(|alias| alias.as_str().split(ALIAS_SEPARATOR))
