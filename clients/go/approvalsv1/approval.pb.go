@@ -220,8 +220,8 @@ const (
 	CancellationCause_CANCELLATION_CAUSE_UNSPECIFIED CancellationCause = 0
 	// A stop. Approval.closed_by is the principal that issued it.
 	CancellationCause_CANCELLATION_CAUSE_STOP CancellationCause = 1
-	// The database was restored from a backup. The operation may have run between
-	// the backup and the restore.
+	// The database was restored from a backup, or failed over to a standby that may
+	// have been behind. The operation may have run, and its record may be lost.
 	CancellationCause_CANCELLATION_CAUSE_RESTORE CancellationCause = 2
 	// Another request for the same operation was denied, with a cooldown.
 	CancellationCause_CANCELLATION_CAUSE_DENIAL CancellationCause = 3
@@ -527,7 +527,7 @@ const (
 	NoticeKind_NOTICE_KIND_STALE NoticeKind = 2
 	// The last operation of its series.
 	NoticeKind_NOTICE_KIND_LAST_RUN NoticeKind = 3
-	// A backup was restored, so some runs may not be recorded.
+	// The database was restored or failed over, so some runs may not be recorded.
 	NoticeKind_NOTICE_KIND_RESTORED NoticeKind = 4
 	// Why its budget does not allow it.
 	NoticeKind_NOTICE_KIND_OVER_BUDGET NoticeKind = 5
@@ -1391,9 +1391,9 @@ type SeriesStatus struct {
 	// Unset if nothing ran, once it is closed, and for its requester, who may not
 	// see the operations of others.
 	LastRun *Run `protobuf:"bytes,4,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
-	// When a backup was restored, if no operation of its series has run since. Runs
-	// after that backup are lost, so last_run may be outdated or missing: warn the
-	// approver. Set only while it is pending, and only by the calls that read.
+	// When the database was restored or failed over, if no operation of its series
+	// has run since. Runs may be lost, so last_run may be outdated or missing: warn
+	// the approver. Set only while it is pending, and only by the calls that read.
 	RestoreTime   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

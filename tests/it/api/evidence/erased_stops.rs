@@ -52,8 +52,7 @@ async fn audit_reports_an_erasure_of_an_active_stop() {
 
     // The owner makes the stop look resumed, but only while `erase` runs.
     let set_resume_time =
-        |time| format!("UPDATE approval_authority.stops SET resume_time = {time}");
-    site.database.execute(DISABLE_PROTECTIONS).await;
+        |time| format!("{DISABLE_PROTECTIONS}; UPDATE approval_authority.stops SET resume_time = {time}");
     site.database.execute(&set_resume_time("stop_time")).await;
     site.database.set_clock_offset("1 hour").await;
     erase(&site, &id).await.unwrap();

@@ -278,7 +278,7 @@ async fn other_files_are_refused() {
     assert_eq!(code, Some(1));
     assert_eq!(printed.as_str(), "");
 
-    let (code, _, problems) = check_text(b"\xff\xfe").await;
+    let (code, _, problems) = check_text(b"# Zo\xeb\n").await;
     assert!(problems.starts_with("policy.toml: cannot be read: "), "{problems}");
     assert_eq!(code, Some(1));
 
