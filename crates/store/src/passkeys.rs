@@ -150,6 +150,12 @@ const REMOVE: &str = "\
 UPDATE /* remove_passkeys() */ approval_authority.passkeys
 SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
 
+const ANY_TO_REVIEW: &str = "\
+SELECT /* review_passkeys() */ p.id FROM approval_authority.passkeys AS p
+WHERE p.register_time IS NOT NULL AND p.remove_time IS NULL
+    AND (p.grace_end IS NOT NULL OR p.principal <> ALL ($1::text[]))
+LIMIT 1";
+
 const REVIEW: &str = "\
 SELECT /* review_passkeys() */ r.passkey, r.holder, r.is_removed
 FROM approval_authority.review_passkeys($1, $2) AS r";
@@ -304,6 +310,11 @@ impl Store {
         was_running: bool,
     ) -> Result<Vec<RolelessPasskey>, StoreError> {
         let with_role: Vec<&str> = with_role.iter().map(|principal| principal.as_str()).collect();
+        // Most reviews have nothing to do, and should not wait for a commit.
+        if self.reading_connection().await?.rows(ANY_TO_REVIEW, &[&with_role]).await?.is_empty() {
+            return Ok(Vec::new());
+        }
+
         let tx = self.begin().await?;
         let rows = tx.rows(REVIEW, &[&with_role, &was_running]).await?;
         tx.commit().await?;

@@ -42,7 +42,15 @@ approvers_from = [
 ";
 
 async fn server(database: &Database) -> TestServer {
-    ServerBuilder::new(&database.url).policy(&(policy_text() + LAUNCH)).start().await
+    let groups = ["approvers", "g0", "g1", "g2", "g3", "g4", "g5", "g6", "g7", "g8", "g9"];
+    let mut tokens = tokens_text();
+    for subject in (0..10).map(|number| format!("member{number}")) {
+        let token = format!("{subject}-token-for-tests");
+        tokens += &format!("\n{}", tokens::entry(&subject, &token, &groups).unwrap());
+    }
+
+    let builder = ServerBuilder::new(&database.url).tokens(&tokens);
+    builder.policy(&(policy_text() + LAUNCH)).start().await
 }
 
 /// Requests a launch, which nine people approve with two principals each. A member of any
@@ -240,7 +248,7 @@ async fn call_waits_for_a_request_with_the_most_verdicts() {
             !backend.get(&held).await.unwrap().additional_reasons.is_empty()
         })
         .await;
-        approve(&Executor::new(database.store()), &held, "tokens:last", 0).await;
+        approve(&Executor::new(database.store()), &held, "tokens:member9", 9).await;
     };
     let (answer, ()) = tokio::join!(backend.ask(waiting), approve_last);
 

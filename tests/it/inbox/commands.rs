@@ -95,7 +95,11 @@ async fn question_about_another_command_says_so() {
     assert_eq!(Person::of("bob", site.process.address).runs(&deny).await.code, Some(0));
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = format!("/approvals/{}", site.backend.require_pending(run("dropdb test")).await.id);
-    check(&alice.read(&page).await, &["a different request", &denied.id, "back it up"], &[]);
+    check(
+        &alice.read(&page).await,
+        &["sent back an earlier request", "back it up", &denied.id],
+        &[],
+    );
 }
 
 #[tokio::test]

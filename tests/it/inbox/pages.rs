@@ -134,7 +134,7 @@ async fn open_page_updates_live() {
     let idle = "UPDATE approval_authority.sessions SET use_time = use_time - interval '31 minutes'";
     site.database.execute(idle).await;
     site.request("w3", "delete_workspace").await;
-    browser.see("Your session has expired").await;
+    browser.see("Your sign-in has expired").await;
 }
 
 #[tokio::test]

@@ -51,8 +51,9 @@ async fn audit_reports_an_erasure_of_an_active_stop() {
     server.stop().await;
 
     // The owner makes the stop look resumed, but only while `erase` runs.
-    let set_resume_time =
-        |time| format!("{DISABLE_PROTECTIONS}; UPDATE approval_authority.stops SET resume_time = {time}");
+    let set_resume_time = |time| {
+        format!("{DISABLE_PROTECTIONS}; UPDATE approval_authority.stops SET resume_time = {time}")
+    };
     site.database.execute(&set_resume_time("stop_time")).await;
     site.database.set_clock_offset("1 hour").await;
     erase(&site, &id).await.unwrap();

@@ -253,7 +253,8 @@ async fn long_log_does_not_keep_others_from_being_pruned() {
     let database = Database::new().await;
     database.execute(CREATE_LARGE_AND_SMALL_LOG).await;
 
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
+    let builder = ServerBuilder::new(&database.url).config("[retention]\nevents = '90d'\n");
+    let mut server = builder.spawn().await;
 
     for (namespace, event_count) in [("large", "50000"), ("small", "1"), ("large", "1")] {
         let line = server.logs("deleted old events").await.pop().unwrap();

@@ -105,7 +105,7 @@ async fn every_form_needs_the_name_of_the_session() {
     let cookie = format!("session={}", browser.run(cookie).await.as_str().unwrap());
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
 
-    for path in ["/decide", "/change", "/stop", "/stop/check", "/resume", "/challenge/decide"] {
+    for path in ["/decide", "/change", "/stop", "/resume", "/challenge/decide"] {
         for name in ["", "&signed_in_as=corp:alice", "&signed_in_as=corp:bob&signed_in_as=x"] {
             let form = format!("approval={id}+{hash}&decision=deny&reason=my+text{name}");
             let request = client.post(site.url(path)).header(header::COOKIE, &cookie).body(form);

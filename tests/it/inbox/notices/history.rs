@@ -132,6 +132,8 @@ async fn later_rejection_of_a_variant_does_not_hide_the_operations_own() {
         alice.ask_for_change(&questioned, "Why?").await;
         expected.insert(0, (NoticeKind::ChangeRequested, true, questioned));
     }
+    // The variant is also the last request that was sent back.
+    expected.insert(0, (NoticeKind::ActionChangeRequested, true, expected[0].2.clone()));
     let again = service.hold(exact).await.to_string();
 
     assert_eq!(notices(&alice, &again).await, expected);

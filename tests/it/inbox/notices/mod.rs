@@ -56,7 +56,7 @@ fn expected_parts(surface: Surface, notice: &Notice) -> &'static [Part] {
         (Get | List, _) => &[Label, Sentence, Link, Quote],
         (Page | Show, _) => &[Sentence, Link, Quote],
         (Group, _) if notice.scope() == NoticeScope::Action => &[Sentence, Link, Quote],
-        (Group, _) if notice.warning => &[Label, Sentence],
+        (Group, _) if notice.warning || !notice.label.is_empty() => &[Label, Sentence],
         (Row | Group, _) => &[Label],
         (ListCommand, _) if !notice.warning && notice.label.is_empty() => &[],
         (Pending | ListCommand | Message, _) => &[Sentence],

@@ -227,5 +227,5 @@ async fn highlight_precedes_one_box_with_the_history_newest_first() {
     phone.check().await;
 
     phone.open(&site.url("/")).await;
-    check(&phone.text().await, &["Ran before and failed", "Action denied recently"], &[]);
+    check(&phone.text().await, &["Revoked before", "+4 more flags"], &[]);
 }

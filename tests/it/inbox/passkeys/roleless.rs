@@ -2,11 +2,12 @@
 
 use nix::sys::signal::Signal;
 use reqwest::StatusCode;
+use uuid::Uuid;
 
 use super::{POLICY, PasskeyInbox};
 use crate::{
     edit::Edit,
-    server::{ServerBuilder, policy_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 const IN_GRACE: &str =
@@ -28,12 +29,18 @@ impl PasskeyInbox {
         self.process.logs(logged).await;
     }
 
-    /// Whether a session of a passkey can approve. The test's clock may have outrun the session, so
-    /// this renews it first.
-    async fn can_approve(&self, cookie: &str, workspace: &str) -> bool {
-        let renew = "UPDATE approval_authority.sessions
-            SET create_time = approval_authority.clock(), use_time = approval_authority.clock()";
-        self.database.execute(renew).await;
+    /// Whether a new session of a passkey can approve. The reload has ended the earlier one.
+    async fn can_approve(&self, passkey: Uuid, workspace: &str) -> bool {
+        let key = Uuid::now_v7();
+        let insert = format!(
+            "INSERT INTO approval_authority.sessions
+                (key_hash, principal, groups, may_approve, passkey, use_time)
+            SELECT sha256('{key}'), principal, '[]', true, id, approval_authority.clock()
+            FROM approval_authority.passkeys WHERE id = '{passkey}'"
+        );
+        self.database.execute(&insert).await;
+        let cookie = &format!("session={key}");
+
         let id = self.request(workspace, "delete_workspace").await;
         let reply = self.post("/decide", cookie, &self.decision(&id, "approve").await).await;
         let is_approved = !self.backend.get(&id).await.unwrap().verdicts.is_empty();
@@ -45,28 +52,28 @@ impl PasskeyInbox {
 #[tokio::test]
 async fn passkey_stops_working_for_good_after_a_day_without_a_role() {
     let mut site = PasskeyInbox::new().await;
-    let (_, maria) = site.session_of("maria").await;
-    let (_, noor) = site.session_of("noor").await;
+    let (maria, _) = site.session_of("maria").await;
+    let (noor, _) = site.session_of("noor").await;
     site.reload_until(&without_maria(), "will be removed in a day").await;
 
     site.database.set_clock_offset("25 hours").await;
     site.reload_until(&with_maria(), "had no role for a day").await;
 
-    assert!(!site.can_approve(&maria, "w1").await);
-    assert!(site.can_approve(&noor, "w2").await);
+    assert!(!site.can_approve(maria, "w1").await);
+    assert!(site.can_approve(noor, "w2").await);
 }
 
 #[tokio::test]
 async fn typo_that_is_corrected_within_a_day_costs_no_passkey() {
     let mut site = PasskeyInbox::new().await;
-    let (_, maria) = site.session_of("maria").await;
+    let (maria, _) = site.session_of("maria").await;
     site.reload_until(&without_maria(), "will be removed in a day").await;
 
     site.database.set_clock_offset("23 hours").await;
     site.reload_until(&with_maria(), "reloaded the policy").await;
 
     site.database.until_count(IN_GRACE, 0..=0).await;
-    assert!(site.can_approve(&maria, "w1").await);
+    assert!(site.can_approve(maria, "w1").await);
 }
 
 #[tokio::test]
@@ -85,7 +92,7 @@ async fn downtime_does_not_count_towards_the_day() {
 
     // A restart postpones the end, but does not prevent it.
     database.set_clock_offset("8 days").await;
-    server.reload(&without_maria(), "").await;
+    server.reload(&without_maria(), &tokens_text()).await;
     let removed = "SELECT count(*) FROM approval_authority.passkeys WHERE remove_time IS NOT NULL";
     database.until_count(removed, 1..=1).await;
 }

@@ -1,11 +1,12 @@
 //! The stop's pages in a browser of a phone's size.
 
 use serde_json::json;
+use tonic::Code;
 
 use super::{SAM, active_stops, start};
 use crate::{
     browser::{Browser, PHONE},
-    harness::assert_stopped,
+    harness::assert_error,
     inbox::{OidcInbox, reading::check},
     requests::{delete_workspace, for_person, ungated},
 };
@@ -54,7 +55,11 @@ async fn on_call_stops_a_recent_requester_without_typing_a_name() {
     phone.see("were cancelled").await;
     check_screen(&mut phone, "stop-4-result", &["Stopped: sam@", "what ran in the last hour"])
         .await;
-    assert_stopped(site.backend.ask(for_person(SAM, ungated("legal"))).await);
+    assert_error(
+        site.backend.ask(for_person(SAM, ungated("legal"))).await,
+        Code::FailedPrecondition,
+        "STOPPED",
+    );
     site.backend.require_not_gated(for_person("kim", ungated("legal"))).await;
 
     // An admin resumes it, starting from the banner, and the open page notices.

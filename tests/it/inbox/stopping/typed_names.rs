@@ -1,10 +1,11 @@
 //! Names as people type and paste them. The page and the terminal get the same inputs.
 
 use reqwest::StatusCode;
+use tonic::Code;
 
 use super::{SAM, active_stops, heading, start, submit, text_of};
 use crate::{
-    harness::assert_stopped,
+    harness::assert_error,
     inbox::{
         OidcInbox,
         reading::{Reader, check},
@@ -91,7 +92,11 @@ async fn assert_stops_and_resume(site: &OidcInbox, field: &str, names: &[&str]) 
 
 async fn assert_blocked(site: &OidcInbox, field: &str, name: &str) {
     let person = if field == "requester" { name } else { SAM };
-    assert_stopped(site.backend.ask(for_person(person, delete_workspace("payments-eu"))).await);
+    assert_error(
+        site.backend.ask(for_person(person, delete_workspace("payments-eu"))).await,
+        Code::FailedPrecondition,
+        "STOPPED",
+    );
 }
 
 #[tokio::test]
