@@ -189,7 +189,7 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
     chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
     let _server = endpoint.quick_server(&database.url).await;
 
-    for expected in ["agent0", "agent3", "Operations are stopped", "agent2"] {
+    for expected in ["agent0", "agent3", "A stop matches nobody so far", "agent2"] {
         let body = next_body(&mut chat).await;
         assert!(body.contains(expected), "{expected} is not in {body}");
     }

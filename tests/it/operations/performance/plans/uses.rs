@@ -214,6 +214,7 @@ async fn sessions(database: &Database) {
         UPDATE approval_authority.sessions SET use_time = use_time - interval '2 minutes'";
     database.connect().await.execute(earlier, &[]).await.unwrap();
     assert!(store.logins().session(&key, true).await.unwrap().is_some());
+    assert!(store.logins().session_keys().await.unwrap().contains(&key));
     store.logins().end_session(&key).await.unwrap();
     for among in [Selector::All, Selector::Some(vec![Namespace::default_namespace()])] {
         assert!(!store.namespaces_with_pending(&among, 20).await.unwrap().is_empty());
