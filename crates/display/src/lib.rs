@@ -33,6 +33,7 @@ mod eligibility;
 pub mod export;
 pub mod groups;
 mod ids;
+pub mod json;
 pub mod notices;
 mod outcome;
 pub mod quorum;

@@ -2,79 +2,67 @@
 
 use std::{
     fs::File,
-    io::{self, Seek, Write},
+    io::{self, Read, Seek, Write},
 };
 
 use approval_client::proto::ListApprovalsResponse;
-use prost::Name;
+use approval_display::json::JsonList;
+use prost::Message;
 
-use crate::output::json;
-
-/// Only [`finish`](Self::finish) closes the JSON, so no parser accepts an export that has failed.
+/// Pages mix approvals and budget uses, but the JSON has an array for each. So the uses wait in a
+/// file until [`finish`](Self::finish).
 pub(super) struct JsonExport<W> {
     out: W,
-    has_approvals: bool,
-    /// Pages mix approvals and budget uses, but the JSON has an array for each. So the uses wait in
-    /// this unnamed file, which the first one creates.
+    list: JsonList,
+    /// An unnamed file of encoded pages, which the first budget use creates.
     budget_uses: Option<File>,
+    /// The size of each page in that file.
+    page_bytes: Vec<usize>,
 }
 
 impl<W: Write> JsonExport<W> {
     pub(super) fn new(mut out: W) -> io::Result<Self> {
-        write!(out, "{{")?;
-        Ok(Self { out, has_approvals: false, budget_uses: None })
+        out.write_all(JsonList::START.as_bytes())?;
+        Ok(Self { out, list: JsonList::default(), budget_uses: None, page_bytes: Vec::new() })
     }
 
     pub(super) fn write_page(&mut self, page: &ListApprovalsResponse) -> io::Result<()> {
-        for approval in &page.approvals {
-            let prefix = if self.has_approvals { "," } else { "\n  \"approvals\": [" };
-            write_element(&mut self.out, prefix, approval)?;
-            self.has_approvals = true;
+        self.out.write_all(self.list.approvals(&page.approvals)?.as_bytes())?;
+
+        if !page.budget_uses.is_empty() {
+            let file = match &mut self.budget_uses {
+                Some(file) => file,
+                None => self.budget_uses.insert(tempfile::tempfile()?),
+            };
+            let budget_uses = page.budget_uses.clone();
+            let bytes = ListApprovalsResponse { budget_uses, ..Default::default() }.encode_to_vec();
+            file.write_all(&bytes)?;
+            self.page_bytes.push(bytes.len());
         }
-        for used in &page.budget_uses {
-            match &mut self.budget_uses {
-                Some(file) => write_element(file, ",", used)?,
-                None => {
-                    let file = self.budget_uses.insert(tempfile::tempfile()?);
-                    write_element(file, "\n  \"budgetUses\": [", used)?;
-                }
+        self.out.flush()
+    }
+
+    /// Writes the budget uses, and the fields of `rest`, which must have no rows.
+    pub(super) fn finish(mut self, rest: &ListApprovalsResponse) -> io::Result<()> {
+        if let Some(mut file) = self.budget_uses {
+            file.rewind()?;
+            for size in self.page_bytes {
+                let mut bytes = vec![0; size];
+                file.read_exact(&mut bytes)?;
+                let page = ListApprovalsResponse::decode(&*bytes)?;
+                self.out.write_all(self.list.budget_uses(&page.budget_uses)?.as_bytes())?;
             }
         }
+
+        self.out.write_all(self.list.finish(rest)?.as_bytes())?;
         self.out.flush()
     }
-
-    /// Closes the arrays, and adds the fields of `rest`, which must have no rows.
-    pub(super) fn finish(mut self, rest: &ListApprovalsResponse) -> io::Result<()> {
-        let mut separator = "";
-        if self.has_approvals {
-            write!(self.out, "\n  ]")?;
-            separator = ",";
-        }
-        if let Some(mut file) = self.budget_uses {
-            write!(self.out, "{separator}")?;
-            file.rewind()?;
-            io::copy(&mut file, &mut self.out)?;
-            write!(self.out, "\n  ]")?;
-            separator = ",";
-        }
-        let object = json::pretty(rest)?;
-        let fields = object.trim_start_matches('{').trim_end_matches(['}', '\n']);
-        if !fields.is_empty() {
-            write!(self.out, "{separator}{fields}")?;
-        }
-        writeln!(self.out, "\n}}")?;
-        self.out.flush()
-    }
-}
-
-fn write_element(out: &mut impl Write, prefix: &str, row: &impl Name) -> io::Result<()> {
-    let indented = json::pretty(row)?.replace('\n', "\n    ");
-    out.write_all(format!("{prefix}\n    {indented}").as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use approval_client::proto::{Approval, BudgetUse};
+    use approval_display::json;
     use serde_json::Value;
 
     use super::*;

@@ -11,7 +11,7 @@ use approval_client::{
     subscribe::{Message, SubscriptionError},
 };
 use approval_display as display;
-use approval_display::{Actor, requester};
+use approval_display::{Actor, json, requester};
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 
@@ -22,7 +22,7 @@ use crate::{
     output::{
         self, LABEL, Output, colour,
         describe::{abbreviate, after, operation},
-        json, print_stderr, times,
+        print_stderr, times,
         wrap::wrapped,
     },
     workspace::names::{NameCache, WorkspaceNames},

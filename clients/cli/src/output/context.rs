@@ -2,13 +2,14 @@
 
 use anstyle::{AnsiColor, Style};
 use approval_api::digest::Context;
+use approval_display::json::escaped;
 use approval_layout::{
     comparison::Comparison,
     parameters::{Change, FieldDiff, Parameters, Row, ValueLine},
 };
 use serde_json::{Map, Value};
 
-use super::{LABEL, json::escaped, times};
+use super::{LABEL, times};
 
 /// Maximum length of a value that a prompt repeats.
 const MAX_VALUE_BYTES: usize = 40;

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use anstyle::{AnsiColor, Style};
 use approval_client::proto::{Approval, ApprovalState, Notice};
+use approval_display::json;
 use clap::ValueEnum;
 use prost::{Message, Name};
 
@@ -12,7 +13,6 @@ use self::wrap::wrapped;
 pub(super) mod context;
 pub mod describe;
 pub(super) mod groups;
-pub(super) mod json;
 pub(super) mod listing;
 pub(super) mod page;
 pub(super) mod rejected;

@@ -2,8 +2,10 @@
 
 use std::{fmt::Write, io, sync::LazyLock};
 
-use approval_api::escape::is_invisible;
-use approval_client::proto::DESCRIPTORS;
+use approval_api::{
+    escape::is_invisible,
+    proto::{Approval, BudgetUse, DESCRIPTORS, ListApprovalsResponse},
+};
 use prost::{Message, Name};
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde::Serialize;
@@ -13,12 +15,12 @@ static DESCRIPTOR_POOL: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).ok());
 
 /// A message on several lines.
-pub(crate) fn pretty<M: Message + Name>(message: &M) -> io::Result<String> {
+pub fn pretty<M: Message + Name>(message: &M) -> io::Result<String> {
     to_json(message, PrettyFormatter::new())
 }
 
 /// A message on one line.
-pub(crate) fn line<M: Message + Name>(message: &M) -> io::Result<String> {
+pub fn line<M: Message + Name>(message: &M) -> io::Result<String> {
     to_json(message, CompactFormatter)
 }
 
@@ -32,6 +34,51 @@ fn to_json<M: Message + Name>(message: &M, formatter: impl Formatter) -> io::Res
     let message = message.map_err(io::Error::other)?;
     message.serialize(&mut Serializer::with_formatter(&mut json, formatter))?;
     String::from_utf8(json).map(|json| escaped(&json)).map_err(io::Error::other)
+}
+
+/// Turns the pages of a list into the JSON of one `ListApprovalsResponse`. Write [`Self::START`],
+/// all approvals, all budget uses, and then the result of [`Self::finish`]. Only that closes the
+/// JSON, so no parser accepts an export that has failed.
+#[derive(Default)]
+pub struct JsonList {
+    open_array: Option<&'static str>,
+}
+
+impl JsonList {
+    pub const START: &str = "{";
+
+    pub fn approvals(&mut self, rows: &[Approval]) -> io::Result<String> {
+        self.elements("approvals", rows)
+    }
+
+    pub fn budget_uses(&mut self, rows: &[BudgetUse]) -> io::Result<String> {
+        self.elements("budgetUses", rows)
+    }
+
+    /// Closes the last array, and adds the fields of `rest`, which must have no rows.
+    pub fn finish(self, rest: &ListApprovalsResponse) -> io::Result<String> {
+        let object = pretty(rest)?;
+        let fields = object.trim_start_matches('{').trim_end_matches(['}', '\n']);
+        let array_end = match (self.open_array, fields) {
+            (None, _) => "",
+            (Some(_), "") => "\n  ]",
+            (Some(_), _) => "\n  ],",
+        };
+        Ok(format!("{array_end}{fields}\n}}\n"))
+    }
+
+    fn elements(&mut self, array: &'static str, rows: &[impl Name]) -> io::Result<String> {
+        let mut text = String::new();
+        for row in rows {
+            let prefix = match self.open_array.replace(array) {
+                None => format!("\n  \"{array}\": ["),
+                Some(open) if open == array => ",".to_owned(),
+                Some(_) => format!("\n  ],\n  \"{array}\": ["),
+            };
+            text += &format!("{prefix}\n    {}", pretty(row)?.replace('\n', "\n    "));
+        }
+        Ok(text)
+    }
 }
 
 /// Writes `3` instead of `3.0`, as most tools do.
@@ -69,7 +116,7 @@ impl<F: Formatter> Formatter for IntegerFormatter<F> {
 
 /// Escapes characters that a terminal hides or interprets. They occur only in JSON strings, so the
 /// meaning does not change.
-pub(crate) fn escaped(json: &str) -> String {
+pub fn escaped(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
         if c == '\n' || !(c.is_control() || is_invisible(c)) {
@@ -86,7 +133,7 @@ pub(crate) fn escaped(json: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use approval_client::proto::Event;
+    use approval_api::proto::Event;
 
     use super::*;
 
