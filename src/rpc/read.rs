@@ -7,7 +7,7 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{ApprovalView, Operation, State, period::Period},
+    approval::{ApprovalView, Operation, State, category::Category, period::Period},
     error::Error,
 };
 use approval_engine::{
@@ -130,10 +130,12 @@ impl ApprovalService {
             workspaces,
             include_descendants,
             states,
+            category,
             actions,
             person,
             on_behalf_of,
             period,
+            is_by_request_time,
             budget_uses,
         } = search;
         let scope = caller.scope_for(Rpc::ListApprovals, namespace).ok_or(Error::RoleMissing)?;
@@ -142,10 +144,12 @@ impl ApprovalService {
         let filter = Filter {
             workspaces: selected,
             states,
+            category,
             actions,
             person,
             on_behalf_of,
             period,
+            is_by_request_time,
             budget_uses,
         };
         let found = store.approvals(namespace, &filter, before, size).await?;
@@ -196,6 +200,7 @@ impl ApprovalService {
                 on_behalf_of: on_behalf_of?,
                 period: period?,
                 budget_uses: budget_uses?,
+                ..ApprovalQuery::default()
             };
             // The previous page had the same `before_id`, so its last item is already older.
             let before = last?.or(before_id?);
@@ -262,12 +267,16 @@ pub struct ApprovalQuery {
     /// Whether to include their descendants.
     pub include_descendants: bool,
     pub states: Vec<State>,
+    /// Applies in addition to `states` and `budget_uses`.
+    pub category: Option<Category>,
     pub actions: Vec<Action>,
     /// A substring of the name of a requester or approver.
     pub person: Option<OnBehalfOf>,
     /// An exact name.
     pub on_behalf_of: Option<OnBehalfOf>,
     pub period: Period,
+    /// Whether to leave out the approvals that only ran in the period, as statistics do.
+    pub is_by_request_time: bool,
     pub budget_uses: BudgetUses,
 }
 

@@ -7,7 +7,7 @@ use approval_api::{
     proto::v1alpha,
 };
 use approval_core::{
-    approval::period::Period,
+    approval::{category::Category, period::Period},
     error::Error,
     stats::{self, Stats, Tally},
 };
@@ -66,7 +66,8 @@ impl ApprovalService {
 fn response(counted: Counted) -> v1alpha::GetStatsResponse {
     let Stats { period, total, days, actions } = counted.stats;
     let mut actions = Vec::from_iter(actions);
-    actions.sort_by_key(|(name, tally)| (name.is_empty(), Reverse(tally.requests())));
+    actions
+        .sort_by_key(|(name, tally)| (name.is_empty(), Reverse(tally.count(Category::Requests))));
     let actions = actions.into_iter().map(|(action, tally)| {
         let stats = figures(tally);
         let hints = if action.is_empty() { Vec::new() } else { hints(&stats) };
@@ -92,19 +93,20 @@ fn figures(mut tally: Tally) -> v1alpha::Stats {
         let seconds = tally.decision_percentile(percent)?.into();
         Some(prost_types::Duration { seconds, nanos: 0 })
     });
+    let count = |category| tally.count(category).cast_signed();
     v1alpha::Stats {
-        requests: tally.requests().cast_signed(),
-        approved: tally.approved.cast_signed(),
-        denied: tally.denied.cast_signed(),
-        expired: tally.expired.cast_signed(),
-        withdrawn: tally.withdrawn.cast_signed(),
-        cancelled: tally.cancelled.cast_signed(),
-        pending: tally.pending.cast_signed(),
-        used: tally.used.cast_signed(),
-        unused: tally.unused.cast_signed(),
-        failed: tally.failed.cast_signed(),
-        unknown: tally.unknown.cast_signed(),
-        budget_uses: tally.budget_uses.cast_signed(),
+        requests: count(Category::Requests),
+        approved: count(Category::Approved),
+        denied: count(Category::Denied),
+        expired: count(Category::ExpiredUndecided),
+        withdrawn: count(Category::WithdrawnUndecided),
+        cancelled: count(Category::CancelledUndecided),
+        pending: count(Category::Pending),
+        used: count(Category::Used),
+        unused: count(Category::NeverUsed),
+        failed: count(Category::Failed),
+        unknown: count(Category::Unknown),
+        budget_uses: count(Category::Allowed),
         decision_median,
         decision_p90,
     }

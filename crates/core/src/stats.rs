@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, ops::Range};
 
 use jiff::{SignedDuration, Timestamp, civil::Date, tz::Offset};
 
-use crate::approval::{OperationResult, State, period::PeriodError};
+use crate::approval::{
+    category::{Category, Status},
+    period::PeriodError,
+};
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
@@ -26,28 +29,10 @@ pub struct StatsRecord<'a> {
     pub status: Option<Status>,
 }
 
-/// The outcome of a request.
-#[derive(Clone, Copy, Debug)]
-pub struct Status {
-    pub state: State,
-    pub decide_time: Option<Timestamp>,
-    pub result: Option<OperationResult>,
-}
-
-/// The fields of the message `Stats` in the API, which defines them.
+/// The number of records in each category, and the times to their decisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    pub approved: u32,
-    pub denied: u32,
-    pub expired: u32,
-    pub withdrawn: u32,
-    pub cancelled: u32,
-    pub pending: u32,
-    pub used: u32,
-    pub unused: u32,
-    pub failed: u32,
-    pub unknown: u32,
-    pub budget_uses: u32,
+    counts: [u32; Category::ALL.len()],
     decision_seconds: Vec<u32>,
 }
 
@@ -93,8 +78,8 @@ fn day(time: Timestamp) -> Date {
 }
 
 impl Tally {
-    pub fn requests(&self) -> u32 {
-        self.approved + self.denied + self.expired + self.withdrawn + self.cancelled + self.pending
+    pub fn count(&self, category: Category) -> u32 {
+        self.counts[category as usize]
     }
 
     /// A percentile of the seconds to a decision, by the nearest-rank method. `None` if nothing was
@@ -105,28 +90,11 @@ impl Tally {
     }
 
     fn add(&mut self, record: &StatsRecord<'_>) {
-        let Some(Status { state, decide_time, result }) = record.status else {
-            self.budget_uses += 1;
-            return;
-        };
-        match (state, decide_time) {
-            (State::Pending, _) => self.pending += 1,
-            (State::Denied, _) => self.denied += 1,
-            (State::Approved, _) => self.approved += 1,
-            (State::Consumed, _) => {
-                self.approved += 1;
-                self.used += 1;
-                self.failed += u32::from(result == Some(OperationResult::Failed));
-                self.unknown += u32::from(result == Some(OperationResult::Unknown));
-            }
-            (State::Expired | State::Withdrawn | State::Revoked | State::Cancelled, Some(_)) => {
-                self.approved += 1;
-                self.unused += 1;
-            }
-            (State::Expired, None) => self.expired += 1,
-            (State::Withdrawn, None) => self.withdrawn += 1,
-            (State::Revoked | State::Cancelled, None) => self.cancelled += 1,
+        for &category in Category::ALL {
+            self.counts[category as usize] += u32::from(category.includes(record.status));
         }
+
+        let decide_time = record.status.and_then(|status| status.decide_time);
         // After a failover, the clock can go back.
         let seconds = decide_time.map(|time| time.duration_since(record.time).as_secs().max(0));
         self.decision_seconds.extend(seconds.map(|seconds| seconds.try_into().unwrap_or(u32::MAX)));
@@ -166,6 +134,7 @@ impl Stats {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::approval::State;
 
     fn at(text: &str) -> Timestamp {
         text.parse().unwrap()
@@ -180,39 +149,6 @@ mod tests {
         let decide_time = decided_after.map(|seconds| time + SignedDuration::from_secs(seconds));
         let status = Status { state, decide_time, result: None };
         StatsRecord { action: "deploy", time, status: Some(status) }
-    }
-
-    #[test]
-    fn each_request_has_one_outcome() {
-        for (state, decided, expected) in [
-            (State::Pending, None, [0, 0, 0, 0, 1, 0, 0, 0]),
-            (State::Approved, Some(1), [1, 0, 0, 0, 0, 0, 0, 0]),
-            (State::Consumed, Some(1), [1, 0, 0, 0, 0, 1, 0, 0]),
-            (State::Denied, Some(1), [0, 1, 0, 0, 0, 0, 0, 0]),
-            (State::Revoked, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
-            (State::Expired, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
-            (State::Withdrawn, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
-            (State::Expired, None, [0, 0, 1, 0, 0, 0, 0, 0]),
-            (State::Cancelled, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
-            (State::Cancelled, None, [0, 0, 0, 1, 0, 0, 0, 0]),
-            (State::Revoked, None, [0, 0, 0, 1, 0, 0, 0, 0]),
-            (State::Withdrawn, None, [0, 0, 0, 0, 0, 0, 0, 1]),
-        ] {
-            let mut t = Tally::default();
-
-            t.add(&request(state, decided));
-            let counts = [
-                t.approved,
-                t.denied,
-                t.expired,
-                t.cancelled,
-                t.pending,
-                t.used,
-                t.unused,
-                t.withdrawn,
-            ];
-            assert_eq!((counts, t.requests()), (expected, 1), "{state:?} {decided:?}");
-        }
     }
 
     #[test]
@@ -232,8 +168,8 @@ mod tests {
         for time in ["2026-11-30T23:59:59.999999Z", "2026-12-01T00:00Z", "2026-12-08T00:00Z"] {
             stats.add(&StatsRecord { action: "refund", time: at(time), status: None });
         }
-        let uses: Vec<u32> = stats.days.values().map(|day| day.budget_uses).collect();
-        assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0], 0));
+        let uses: Vec<u32> = stats.days.values().map(|day| day.count(Category::Allowed)).collect();
+        assert_eq!((uses, stats.total.count(Category::Requests)), (vec![1, 0, 0, 0, 0, 0, 0], 0));
         stats.truncate(at("2026-12-06T12:00Z"));
         assert_eq!((stats.days.len(), stats.period.start), (2, at("2026-12-06T12:00Z")));
     }
@@ -258,7 +194,8 @@ mod tests {
             let action = &format!("a{number}");
             stats.add(&StatsRecord { action, ..request(State::Pending, None) });
         }
-        let counts = (stats.actions.len(), stats.actions[""].pending, stats.actions["a0"].pending);
-        assert_eq!(counts, (MAX_ACTIONS + 1, 100, 2));
+        assert_eq!(stats.actions.len(), MAX_ACTIONS + 1);
+        assert_eq!(stats.actions[""].count(Category::Pending), 100);
+        assert_eq!(stats.actions["a0"].count(Category::Pending), 2);
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use approval_core::approval::{Approval, Operation, State};
+use approval_core::approval::{
+    Approval, Operation,
+    category::{Category, Status},
+};
 
 use super::{Policy, condition::shell_fields};
 
@@ -21,9 +24,11 @@ pub enum Topic<'a> {
 
 /// A topic with more than one request.
 pub struct FrequentRequest<'a> {
+    /// The rule's id or the request hash, for [`Policy::has_topic`].
+    pub key: String,
     pub topic: Topic<'a>,
     pub requests: usize,
-    /// The requests that reached their quorum and were not revoked.
+    /// The requests in [`Category::Approved`].
     pub approved: usize,
 }
 
@@ -37,9 +42,9 @@ impl Policy {
         let counted = self.countable(approvals.iter().map(|one| &one.request.operation));
         let mut counts = BTreeMap::new();
         for approval in approvals[..counted].iter().filter(|one| one.erase_time.is_none()) {
-            let is_approved = matches!(approval.status.state, State::Approved | State::Consumed);
+            let is_approved = Category::Approved.includes(Some(Status::of(approval)));
             for (key, topic) in self.topics(&approval.request.operation) {
-                let new = FrequentRequest { topic, requests: 0, approved: 0 };
+                let new = FrequentRequest { key: key.clone(), topic, requests: 0, approved: 0 };
                 let count = counts.entry(key).or_insert(new);
                 count.requests += 1;
                 count.approved += usize::from(is_approved);
@@ -48,6 +53,11 @@ impl Policy {
         let mut repeated: Vec<_> = counts.into_values().filter(|one| one.requests > 1).collect();
         repeated.sort_by_key(|one| Reverse(one.requests));
         (repeated, counted)
+    }
+
+    /// Whether [`Self::frequent_requests`] counts an approval towards the topic with this key.
+    pub fn has_topic(&self, approval: &Approval, key: &str) -> bool {
+        approval.erase_time.is_none() && self.topics(&approval.request.operation).contains_key(key)
     }
 
     fn countable<'a>(&self, operations: impl Iterator<Item = &'a Operation>) -> usize {

@@ -7,6 +7,7 @@ use approval_client::proto::{
     OperationResult, ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
     WithdrawApprovalRequest,
 };
+use approval_core::approval::category::Category;
 use approval_store::approvals::listing::Selection;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -71,10 +72,10 @@ async fn count_adds_up_all_chunks() {
     let counted = store.stats(&namespace, &Selection::All, period, Duration::MAX, || async {});
     let total = counted.await.unwrap().stats.total;
 
-    assert_eq!(total.approved, 3482);
-    assert_eq!(total.denied, 1500);
-    assert_eq!(total.expired, 30);
-    assert_eq!(total.requests(), 5012);
+    assert_eq!(total.count(Category::Approved), 3482);
+    assert_eq!(total.count(Category::Denied), 1500);
+    assert_eq!(total.count(Category::ExpiredUndecided), 30);
+    assert_eq!(total.count(Category::Requests), 5012);
 }
 
 #[tokio::test]
@@ -91,7 +92,7 @@ async fn count_that_runs_out_of_time_says_where_it_begins() {
         .unwrap();
 
     let since = counted.stats.period.start;
-    let counted_requests = i64::from(counted.stats.total.requests());
+    let counted_requests = i64::from(counted.stats.total.count(Category::Requests));
     let later =
         format!("SELECT count(*) FROM approval_authority.approvals WHERE create_time >= '{since}'");
     assert!(counted.is_truncated && counted_requests > 0 && counted.stats.days.len() < 20);

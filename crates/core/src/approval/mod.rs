@@ -4,6 +4,7 @@
 pub mod batch;
 pub mod budget;
 pub mod case_fold;
+pub mod category;
 pub mod deadlines;
 pub mod gate;
 pub mod lifted_denials;

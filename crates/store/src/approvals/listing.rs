@@ -4,8 +4,8 @@ use std::{cmp::Reverse, collections::HashSet};
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
-    ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, case_fold::fold, period::Period,
-    stop::Stop,
+    ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, case_fold::fold, category::Category,
+    period::Period, stop::Stop,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -26,12 +26,16 @@ use crate::{
 pub struct Filter {
     pub workspaces: Selection,
     pub states: Vec<State>,
+    /// Applies in addition to `states` and `budget_uses`, which determine the indexes to read.
+    pub category: Option<Category>,
     pub actions: Vec<Action>,
     /// A substring of the name of a requester or approver.
     pub person: Option<OnBehalfOf>,
     /// An exact name.
     pub on_behalf_of: Option<OnBehalfOf>,
     pub period: Period,
+    /// Whether to leave out the approvals that only ran in the period, as statistics do.
+    pub is_by_request_time: bool,
     pub budget_uses: BudgetUses,
 }
 
@@ -172,7 +176,7 @@ async fn read_listed(
     let mut keys: Vec<ApprovalKey> = Vec::new();
     let mut use_ids = Vec::new();
     for one in listed {
-        match one.state {
+        match one.status {
             Some(_) => keys.push((namespace.clone(), one.id)),
             None => use_ids.push(one.id),
         }
@@ -256,9 +260,12 @@ impl PageScan<'_> {
 
     /// Applies the filter, except for its workspaces. `person` is the filter's person, case-folded.
     fn matches(&self, one: &ListedApproval, person: Option<&str>) -> bool {
-        let Filter { states, actions, on_behalf_of, period, .. } = self.filter;
-        (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
-            && period.includes(one.request_time, one.run_time)
+        let Filter { states, category, actions, on_behalf_of, period, .. } = self.filter;
+        let run_time = if self.filter.is_by_request_time { None } else { one.run_time };
+
+        (states.is_empty() || one.status.is_none_or(|status| states.contains(&status.state)))
+            && category.is_none_or(|category| category.includes(one.status))
+            && period.includes(one.request_time, run_time)
             && (actions.is_empty() || actions.contains(&one.action))
             && person.is_none_or(|person| fold(&one.names).contains(person))
             && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
@@ -299,6 +306,7 @@ impl PageScan<'_> {
         let last_if_full = |window: &[ListedApproval]| window.get(size - 1).map(|last| last.id);
         let start = period.since.map_or(Uuid::nil(), |time| first_id(time.as_millisecond()));
         let lists_earlier_requests = !start.is_nil()
+            && !filter.is_by_request_time
             && *budget_uses != BudgetUses::Only
             && (states.is_empty() || states.contains(&State::Consumed));
 

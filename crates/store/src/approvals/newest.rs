@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_api::names::{Action, Namespace, WorkspaceId};
-use approval_core::approval::{State, period::Period};
+use approval_core::approval::{category::Status, period::Period};
 use jiff::Timestamp;
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
@@ -23,7 +23,7 @@ macro_rules! listed {
     ($with_names:literal) => {
         concat!(
             "a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time,
-    a.consume_time, ",
+    a.consume_time, a.decide_time, a.result, ",
             columns::text_bytes!("a"),
             " AS text_bytes, CASE WHEN ",
             $with_names,
@@ -51,7 +51,7 @@ WHERE a.namespace = $1 AND a.id < $2 AND a.id >= $5 ORDER BY a.namespace DESC, a
 const OF_OPEN: &str = concat!(
     "\
 SELECT /* newest_open_approvals() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of,
-    a.create_time, a.consume_time, a.text_bytes, a.names
+    a.create_time, a.consume_time, a.decide_time, a.result, a.text_bytes, a.names
 FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5
@@ -71,7 +71,7 @@ ORDER BY a.id DESC"
 const OPEN_OF_WORKSPACES: &str = concat!(
     "\
 SELECT /* newest_open_approvals_of_workspaces() */ a.id, a.workspace_id, a.action, a.state,
-    a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names
+    a.on_behalf_of, a.create_time, a.consume_time, a.decide_time, a.result, a.text_bytes, a.names
 FROM (
     SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
@@ -108,7 +108,7 @@ WITH /* newest_approvals_of_workspaces() */ heads AS MATERIALIZED (
     ) AS id
 )
 SELECT c.id, c.workspace_id, c.action, c.state, c.on_behalf_of, c.create_time, c.consume_time,
-    c.text_bytes, c.names
+    c.decide_time, c.result, c.text_bytes, c.names
 FROM heads AS h
 CROSS JOIN oldest AS o
 CROSS JOIN LATERAL (
@@ -125,7 +125,7 @@ ORDER BY c.id DESC LIMIT $3"
 const RAN_IN: &str = concat!(
     "\
 SELECT /* newest_that_ran() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of,
-    a.create_time, a.consume_time, a.text_bytes, a.names
+    a.create_time, a.consume_time, a.decide_time, a.result, a.text_bytes, a.names
 FROM (
     SELECT e.approval_id FROM (
         SELECT e.approval_id FROM approval_authority.events AS e
@@ -151,7 +151,7 @@ pub(crate) struct ListedApproval {
     pub workspace: WorkspaceId,
     pub action: Action,
     /// `None`: it is a budget use.
-    pub state: Option<State>,
+    pub status: Option<Status>,
     /// Empty: nobody.
     pub on_behalf_of: String,
     pub request_time: Timestamp,
@@ -238,11 +238,22 @@ pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
         id: columns.get("id")?,
         workspace: columns.parse("workspace_id", WorkspaceId::parse)?,
         action: columns.parse("action", Action::parse)?,
-        state: columns.parse_optional("state", str::parse::<State>)?,
+        status: status(row)?,
         on_behalf_of: columns.get("on_behalf_of")?,
         request_time: columns.get("create_time")?,
         run_time: columns.get("consume_time")?,
         text_bytes: columns.get("text_bytes")?,
         names: columns.get("names")?,
     })
+}
+
+/// Reads the columns `state`, `decide_time` and `result`. `None` for a budget use.
+pub(super) fn status(row: &Row) -> Result<Option<Status>, StoreError> {
+    let columns = Columns::of(row);
+    let Some(state) = columns.parse_optional("state", str::parse)? else { return Ok(None) };
+    Ok(Some(Status {
+        state,
+        decide_time: columns.get("decide_time")?,
+        result: columns.parse_optional("result", str::parse)?,
+    }))
 }

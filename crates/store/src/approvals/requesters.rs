@@ -121,7 +121,7 @@ impl RequesterPages<'_> {
             page.push(ListedRequester {
                 id: one.id,
                 workspace_id: one.workspace,
-                state: one.state,
+                state: one.status.map(|status| status.state),
                 requester,
             });
         }

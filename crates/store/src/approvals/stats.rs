@@ -11,15 +11,15 @@ use std::{
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::{
-    approval::{OperationResult, State},
-    stats::{Stats, StatsRecord, Status},
-};
+use approval_core::stats::{Stats, StatsRecord};
 use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::listing::{Selection, first_id, selected};
+use super::{
+    listing::{Selection, first_id, selected},
+    newest::status,
+};
 use crate::{
     Store, StoreError,
     client::rows::{Columns, sql_limit},
@@ -140,14 +140,7 @@ impl<'a> CountedRow<'a> {
         let workspace = columns.get("workspace_id")?;
         let time = columns.get("time")?;
         let action: Option<&str> = columns.get("action")?;
-        let status = match columns.parse_optional("state", str::parse::<State>)? {
-            Some(state) => Some(Status {
-                state,
-                decide_time: columns.get("decide_time")?,
-                result: columns.parse_optional("result", str::parse::<OperationResult>)?,
-            }),
-            None => None,
-        };
+        let status = status(row)?;
         Ok(Self {
             id,
             workspace,

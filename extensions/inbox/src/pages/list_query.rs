@@ -63,9 +63,8 @@ impl ListQuery {
             states,
             actions: action.into_iter().collect(),
             person,
-            on_behalf_of: None,
             period,
-            budget_uses: BudgetUses::Excluded,
+            ..ApprovalQuery::default()
         };
         Ok((search, before))
     }

@@ -1,0 +1,166 @@
+//! The sets of records that statistics count and lists select. Both use [`Category::includes`], so
+//! a figure and its list cannot disagree.
+
+use jiff::Timestamp;
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
+use crate::model::{
+    UnknownName,
+    approval::Approval,
+    state::{OperationResult, State},
+    unknown_name,
+};
+
+/// The parts of an approval that determine its categories.
+#[derive(Clone, Copy, Debug)]
+pub struct Status {
+    pub state: State,
+    /// When it reached its quorum, or was denied.
+    pub decide_time: Option<Timestamp>,
+    pub result: Option<OperationResult>,
+}
+
+impl Status {
+    pub fn of(approval: &Approval) -> Self {
+        let status = &approval.status;
+        Self { state: status.state, decide_time: status.decide_time, result: status.result }
+    }
+}
+
+/// A set of records. Categories overlap, but each request has exactly one of the
+/// [`OUTCOMES`](Self::OUTCOMES).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+#[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
+pub enum Category {
+    /// Every request, but no budget use.
+    Requests,
+    /// Approved or denied.
+    Decided,
+    /// Reached its quorum, whatever happened afterwards.
+    Approved,
+    Denied,
+    ExpiredUndecided,
+    WithdrawnUndecided,
+    /// Cancelled or revoked before a decision.
+    CancelledUndecided,
+    Pending,
+    Used,
+    /// Approved, and then expired, withdrawn, revoked or cancelled.
+    NeverUsed,
+    /// Used, and reported as failed.
+    Failed,
+    /// Used, and reported with an unknown result.
+    Unknown,
+    /// Allowed by a budget, without a request.
+    Allowed,
+}
+
+impl Category {
+    pub const ALL: &[Self] = Self::VARIANTS;
+
+    /// These add up to [`Self::Requests`].
+    pub const OUTCOMES: [Self; 6] = [
+        Self::Approved,
+        Self::Denied,
+        Self::ExpiredUndecided,
+        Self::WithdrawnUndecided,
+        Self::CancelledUndecided,
+        Self::Pending,
+    ];
+
+    /// The name on the command line: `never-used`.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// The states that its approvals can have. Empty only for [`Self::Allowed`].
+    pub fn states(self) -> &'static [State] {
+        use State::{Approved, Cancelled, Consumed, Denied, Expired, Pending, Revoked, Withdrawn};
+
+        match self {
+            Self::Requests => State::ALL,
+            Self::Decided => &[Approved, Denied, Consumed, Expired, Withdrawn, Revoked, Cancelled],
+            Self::Approved => &[Approved, Consumed, Expired, Withdrawn, Revoked, Cancelled],
+            Self::Denied => &[Denied],
+            Self::ExpiredUndecided => &[Expired],
+            Self::WithdrawnUndecided => &[Withdrawn],
+            Self::CancelledUndecided => &[Revoked, Cancelled],
+            Self::Pending => &[Pending],
+            Self::Used | Self::Failed | Self::Unknown => &[Consumed],
+            Self::NeverUsed => &[Expired, Withdrawn, Revoked, Cancelled],
+            Self::Allowed => &[],
+        }
+    }
+
+    /// Whether a record belongs to it. A budget use has no status.
+    pub fn includes(self, status: Option<Status>) -> bool {
+        let Some(Status { state, decide_time, result }) = status else {
+            return self == Self::Allowed;
+        };
+
+        self.states().contains(&state)
+            && match self {
+                Self::Decided | Self::Approved | Self::NeverUsed => decide_time.is_some(),
+                Self::ExpiredUndecided | Self::WithdrawnUndecided | Self::CancelledUndecided => {
+                    decide_time.is_none()
+                }
+                Self::Failed => result == Some(OperationResult::Failed),
+                Self::Unknown => result == Some(OperationResult::Unknown),
+                Self::Requests | Self::Denied | Self::Pending | Self::Used | Self::Allowed => true,
+            }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn categories(status: Option<Status>) -> String {
+        let included = Category::ALL.iter().filter(|category| category.includes(status));
+        included.map(|category| category.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn each_request_has_one_outcome() {
+        for (state, is_decided, expected) in [
+            (State::Pending, false, "requests pending"),
+            (State::Approved, true, "requests decided approved"),
+            (State::Consumed, true, "requests decided approved used"),
+            (State::Denied, true, "requests decided denied"),
+            (State::Expired, true, "requests decided approved never-used"),
+            (State::Withdrawn, true, "requests decided approved never-used"),
+            (State::Revoked, true, "requests decided approved never-used"),
+            (State::Cancelled, true, "requests decided approved never-used"),
+            (State::Expired, false, "requests expired-undecided"),
+            (State::Withdrawn, false, "requests withdrawn-undecided"),
+            (State::Revoked, false, "requests cancelled-undecided"),
+            (State::Cancelled, false, "requests cancelled-undecided"),
+        ] {
+            let decide_time = is_decided.then_some(Timestamp::UNIX_EPOCH);
+            let status = Some(Status { state, decide_time, result: None });
+
+            assert_eq!(categories(status), expected);
+            assert_eq!(Category::OUTCOMES.iter().filter(|one| one.includes(status)).count(), 1);
+        }
+    }
+
+    #[test]
+    fn result_adds_a_category_unless_it_is_a_success() {
+        for (result, expected) in [
+            (OperationResult::Succeeded, "requests decided approved used"),
+            (OperationResult::Failed, "requests decided approved used failed"),
+            (OperationResult::Unknown, "requests decided approved used unknown"),
+        ] {
+            let decide_time = Some(Timestamp::UNIX_EPOCH);
+            let status = Status { state: State::Consumed, decide_time, result: Some(result) };
+
+            assert_eq!(categories(Some(status)), expected);
+        }
+    }
+
+    #[test]
+    fn budget_use_is_no_request() {
+        assert_eq!(categories(None), "allowed");
+    }
+}
