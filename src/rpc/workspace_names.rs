@@ -1,6 +1,6 @@
 //! Reads display names, of only those workspaces that the caller may list.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::error::Error;
@@ -25,6 +25,13 @@ impl WorkspaceNames {
     pub fn contains(&self, id: &str) -> bool {
         self.0.contains_key(id)
     }
+}
+
+/// Whether a search by name also finds deleted workspaces, which still have a history.
+#[derive(Clone, Copy, Debug)]
+pub enum Deleted {
+    Excluded,
+    Included,
 }
 
 impl ApprovalService {
@@ -60,6 +67,7 @@ impl ApprovalService {
         caller: &Caller,
         namespace: &Namespace,
         text: &str,
+        deleted: Deleted,
     ) -> Result<Vec<NameMatch>, Error> {
         let Some(scope) = caller.scope_for(Rpc::ListWorkspaces, namespace) else {
             return Ok(Vec::new());
@@ -69,10 +77,21 @@ impl ApprovalService {
             return Ok(Vec::new());
         }
         let store = self.store.of(caller);
-        let listed =
-            store.workspaces(namespace, "", scope.roots(), MAX_SEARCHED_WORKSPACES).await?;
+        let live = store.workspaces(namespace, "", scope.roots(), MAX_SEARCHED_WORKSPACES).await?;
+        let tombstones = match deleted {
+            Deleted::Excluded => Vec::new(),
+            Deleted::Included => {
+                store.deleted_workspaces(namespace, scope.roots(), MAX_SEARCHED_WORKSPACES).await?
+            }
+        };
         caller.check_again()?;
-        let workspaces: Vec<_> = listed.iter().map(convert::workspace).collect();
-        Ok(find_by_name(&workspaces, text))
+
+        let workspaces: Vec<_> = live.iter().chain(&tombstones).map(convert::workspace).collect();
+        let deleted_ids: HashSet<_> = tombstones.iter().map(|one| one.id.as_str()).collect();
+        let mut matches = find_by_name(&workspaces, text);
+        for one in &mut matches {
+            one.is_deleted = deleted_ids.contains(one.id.as_str());
+        }
+        Ok(matches)
     }
 }

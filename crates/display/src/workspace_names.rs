@@ -27,6 +27,8 @@ pub struct NameMatch {
     pub name: String,
     /// The parent's display name. Empty if it has none, or the caller may not list the parent.
     pub parent_name: String,
+    /// [`find_by_name`] cannot tell, and leaves this false.
+    pub is_deleted: bool,
 }
 
 /// The workspaces whose titles show `text`: as their name in any case, or as the last digits of
@@ -45,6 +47,7 @@ pub fn find_by_name(workspaces: &[Workspace], text: &str) -> Vec<NameMatch> {
             id: one.id.clone(),
             name: one.display_name.clone(),
             parent_name: names.get(one.parent_id.as_str()).copied().unwrap_or_default().to_owned(),
+            is_deleted: false,
         })
         .collect()
 }
@@ -66,7 +69,7 @@ pub fn suggest_ids(text: &str, matches: &[NameMatch]) -> Option<String> {
         return None;
     }
     let mut offers = Vec::new();
-    for NameMatch { id, name, parent_name } in matches.iter().take(MAX_LISTED_MATCHES) {
+    for NameMatch { id, name, parent_name, .. } in matches.iter().take(MAX_LISTED_MATCHES) {
         offers.push(match parent_name.as_str() {
             "" => id_with_name(id, name),
             parent if name.is_empty() => format!("{} (in {})", quoted(id), quoted(parent)),

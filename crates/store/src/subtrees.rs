@@ -73,6 +73,22 @@ impl Store {
         tx.rollback().await?;
         Ok(page)
     }
+
+    /// The `limit` workspaces that were deleted last. With `roots`, only those of them that are in
+    /// these subtrees.
+    pub async fn deleted_workspaces(
+        &self,
+        namespace: &Namespace,
+        roots: Option<&[WorkspaceId]>,
+        limit: usize,
+    ) -> Result<Vec<Workspace>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let deleted = workspaces::list_deleted(&lease, namespace, limit).await?;
+        match roots {
+            Some(roots) => Subtrees { on: &lease, namespace, roots }.filter_rows(deleted).await,
+            None => Ok(deleted),
+        }
+    }
 }
 
 /// Some workspaces and their descendants.

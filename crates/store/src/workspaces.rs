@@ -125,6 +125,12 @@ FROM approval_authority.workspaces AS w
 WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
+const LIST_DELETED: &str = "\
+SELECT /* list_deleted_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags
+FROM approval_authority.workspaces AS w
+WHERE w.namespace = $1 AND w.is_deleted
+ORDER BY w.namespace DESC, w.revision DESC LIMIT $2";
+
 const LIST_THESE: &str = "\
 SELECT /* list_these_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags
 FROM unnest($2::text[]) AS q (id)
@@ -397,6 +403,16 @@ pub(super) async fn list(
     limit: usize,
 ) -> Result<Vec<Workspace>, StoreError> {
     let rows = on.rows(LIST, &[&namespace.as_str(), &after, &sql_limit(limit)]).await?;
+    rows.iter().map(listed_workspace).collect()
+}
+
+/// At most `limit` tombstones, the most recently deleted first.
+pub(super) async fn list_deleted(
+    on: &Lease,
+    namespace: &Namespace,
+    limit: usize,
+) -> Result<Vec<Workspace>, StoreError> {
+    let rows = on.rows(LIST_DELETED, &[&namespace.as_str(), &sql_limit(limit)]).await?;
     rows.iter().map(listed_workspace).collect()
 }
 

@@ -19,7 +19,7 @@ use tokio::time::{error::Elapsed, timeout};
 use uuid::Uuid;
 
 use super::NewStop;
-use crate::rpc::ApprovalService;
+use crate::rpc::{ApprovalService, workspace_names::Deleted};
 
 /// How many open approvals a preview lists. Their titles need their contexts, but the count doesn't.
 const MAX_LISTED_APPROVALS: usize = 10;
@@ -103,7 +103,10 @@ impl ApprovalService {
         namespace: &Namespace,
         workspace: &str,
     ) -> Option<String> {
-        let matches = timeout(COUNT_TIMEOUT, self.workspaces_named(caller, namespace, workspace));
+        let matches = timeout(
+            COUNT_TIMEOUT,
+            self.workspaces_named(caller, namespace, workspace, Deleted::Excluded),
+        );
         suggest_ids(workspace, &matches.await.ok()?.ok()?)
     }
 

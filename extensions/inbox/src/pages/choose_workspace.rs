@@ -1,6 +1,7 @@
 //! Asks which workspace somebody means, if they have typed a display name in place of an id.
 
 use approval_display::workspace_names::NameMatch;
+use approval_service::rpc::workspace_names::Deleted;
 use askama::Template;
 use axum::{
     http::{Method, StatusCode},
@@ -33,6 +34,12 @@ impl WorkspaceFields {
     pub(super) fn as_str(&self) -> &str {
         &self.workspace
     }
+
+    /// The fields for a link that keeps this workspace, without asking again. They can be empty.
+    pub(super) fn link_fields(&self) -> [(&str, &str); 2] {
+        let chosen = if self.workspace.is_empty() { "" } else { "yes" };
+        [("workspace", self.as_str()), (CHOSEN_FIELD, chosen)]
+    }
 }
 
 #[derive(Template)]
@@ -61,8 +68,10 @@ pub(super) async fn page(
     }
 
     let typed = workspace.as_str();
+    let shows_the_past = path.starts_with("/history") || path == "/insights";
+    let deleted = if shows_the_past { Deleted::Included } else { Deleted::Excluded };
     let matches =
-        inbox.service.workspaces_named(&user.caller, &user.namespace, typed).await.ok()?;
+        inbox.service.workspaces_named(&user.caller, &user.namespace, typed, deleted).await.ok()?;
     if matches.is_empty() {
         return None;
     }

@@ -101,6 +101,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
         backend.require_pending(large_request("new", "delete_workspace", bytes)).await;
     }
     admin.delete_workspace("new", false).await.unwrap();
+    database.store().deleted_workspaces(&default, None, 100).await.unwrap();
     for caller in [admin, server.caller("tree-approver").await] {
         let list = ListWorkspacesRequest::default();
         caller.workspaces.clone().list_workspaces(list).await.unwrap();
