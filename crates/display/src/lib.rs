@@ -16,8 +16,8 @@ pub use self::{
     quorum::progress,
     request::{reasons, title_names_user},
     status::{
-        StatusLine, approvals, approvers, follow_up, is_approved_by, lifting, outcome_word, state,
-        state_alone, state_with_expiry, state_word,
+        LATE_SECONDS, StatusLine, approvals, approvers, follow_up, is_approved_by,
+        late_report_time, lifting, outcome_word, state, state_alone, state_with_expiry, state_word,
     },
     stops::{
         MATCHES_NOBODY, MAX_COUNTED_APPROVALS, StopScope, UNREGISTERED_NOTE, past_stop_impact,

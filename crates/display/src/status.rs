@@ -11,6 +11,9 @@ use crate::{
     time::time_left,
 };
 
+/// An event has its own time if it came more than this long after the one before.
+pub const LATE_SECONDS: i64 = 5 * 60;
+
 const SIGNED: &str = "signed with a passkey";
 
 /// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
@@ -118,12 +121,13 @@ pub fn state_word(state: ApprovalState) -> &'static str {
     }
 }
 
-/// The change after the final state: a lifted denial, or a result that was reported with a detail.
+/// The change after the final state: a lifted denial, or a result that was reported late or
+/// with a detail.
 pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
     let FollowUp { actor, actor_alias, time, note } = approval.follow_up.as_ref()?;
     let word = match approval.state() {
         ApprovalState::Denied => "lifted",
-        _ if note.is_empty() => return None,
+        _ if note.is_empty() && late_report_time(approval).is_none() => return None,
         _ => "reported",
     };
     Some(StatusLine {
@@ -133,6 +137,13 @@ pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
         note: String::new(),
         reason: note.clone(),
     })
+}
+
+/// When the result of a used approval was reported, if that was long after the use.
+pub fn late_report_time(approval: &Approval) -> Option<ProtoTimestamp> {
+    let used = approval.consume_time?;
+    let reported = approval.follow_up.as_ref()?.time?;
+    if reported.seconds.saturating_sub(used.seconds) > LATE_SECONDS { Some(reported) } else { None }
 }
 
 /// The [`follow_up`] of a denial that was lifted.

@@ -3,8 +3,8 @@
 use approval_api::{escape::prose, proto};
 use approval_core::approval::ApprovalView;
 use approval_display::{
-    self as display, RowRequester, difference::differences, notices::is_about_others, subject,
-    summary::Summary,
+    self as display, LATE_SECONDS, RowRequester, difference::differences, notices::is_about_others,
+    subject, summary::Summary,
 };
 use approval_policy::title::{Description, Style, Title};
 use approval_service::{
@@ -22,9 +22,6 @@ use crate::view::{
     controls::buttons::Buttons,
     text::{self, Html, non_empty, sentence},
 };
-
-/// The history shows the time of an outcome that came more than this long after the request.
-const LATE_OUTCOME_SECONDS: i64 = 5 * 60;
 
 /// All strings are safe to display as they are.
 pub(crate) struct Row {
@@ -123,12 +120,24 @@ impl Row {
         HtmlSafeOutput(html)
     }
 
-    /// When the request was approved, or used, denied or otherwise closed. `None` if that was soon
-    /// after it was made.
+    /// When the request got its outcome: when its result was reported, or else when it was
+    /// approved, used, denied or otherwise closed. `None` if that was soon after it was made.
     pub(crate) fn late_outcome_time(&self) -> Option<Timestamp> {
-        let time = self.card.state.time.or(self.card.summary.decide_time)?;
+        let summary = &self.card.summary;
+        let report_time =
+            summary.consume_time.and(summary.follow_up.as_ref()).and_then(|it| it.time);
+        self.if_late(report_time.or(self.card.state.time).or(summary.decide_time)?)
+    }
+
+    /// When the approval was used, if that was close to neither the request nor the report.
+    pub(crate) fn separate_use_time(&self) -> Option<Timestamp> {
+        display::late_report_time(&self.card.summary)?;
+        self.if_late(self.card.summary.consume_time?)
+    }
+
+    fn if_late(&self, time: Timestamp) -> Option<Timestamp> {
         let delay_seconds = time.seconds - self.card.request_time().seconds;
-        if delay_seconds > LATE_OUTCOME_SECONDS { Some(time) } else { None }
+        if delay_seconds > LATE_SECONDS { Some(time) } else { None }
     }
 
     /// The label of the row's checkbox in the inbox. Equal titles must not have equal labels.
