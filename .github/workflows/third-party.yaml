@@ -4,6 +4,7 @@ on:
   pull_request:
     paths:
       - clients/**
+      - crates/display/src/export.rs
       - crates/engine/src/auth/jwks/**
       - crates/routes/**
       - crates/runtime/**
@@ -14,12 +15,14 @@ on:
       - docs/guides/proxy.md
       - examples/**
       - extensions/ext-authz/**
+      - extensions/inbox/src/pages/export/**
       - extensions/inbox/templates/**
       - extensions/notify/**
       - src/transport/**
       - tests/it/api/credentials/jwt/**
       - tests/it/api/platform/**
       - tests/it/clients/**
+      - tests/it/inbox/exports.rs
       - tests/it/inbox/forms/**
       - tests/it/operations/**
       - tests/it/proxy/**

@@ -96,7 +96,7 @@ pub fn described(
 }
 
 /// A [`summary`] without the scan of the context for highlights, which only approvers need.
-fn without_highlights(
+pub(crate) fn without_highlights(
     approval: &Approval,
     annotations: &Annotations,
     policy: &Policy,

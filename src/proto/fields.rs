@@ -187,23 +187,12 @@ impl FieldParser {
         since: Option<ProtoTimestamp>,
         until: Option<ProtoTimestamp>,
     ) -> Option<Period> {
-        self.period_from(since, until, |ProtoTimestamp { seconds, nanos }| {
-            let is_valid = (0..1_000_000_000).contains(&nanos);
-            is_valid.then(|| jiff::Timestamp::new(seconds, nanos).ok()).flatten()
-        })
-    }
-
-    /// As `period`, for times of any type.
-    pub fn period_from<T>(
-        &mut self,
-        since: Option<T>,
-        until: Option<T>,
-        to_timestamp: impl Fn(T) -> Option<jiff::Timestamp>,
-    ) -> Option<Period> {
         /// 0001-01-01, the first time of `google.protobuf.Timestamp`.
         const MIN: jiff::Timestamp = jiff::Timestamp::constant(-62_135_596_800, 0);
-        let parse = |time: T| {
-            to_timestamp(time)
+        let parse = |ProtoTimestamp { seconds, nanos }| {
+            jiff::Timestamp::new(seconds, nanos)
+                .ok()
+                .filter(|_| (0..1_000_000_000).contains(&nanos))
                 .filter(|time| *time >= MIN && time.as_second() < jiff::Timestamp::MAX.as_second())
                 .ok_or_else(|| "is not a valid timestamp".to_owned())
         };

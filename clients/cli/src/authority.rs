@@ -17,6 +17,8 @@ use approval_client::{
         approval_service_client::ApprovalServiceClient,
     },
 };
+use approval_core::approval::category::Category;
+use approval_display::record::HistoryRecord;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use http::Uri;
 use tonic::{Request, Response, Status, transport::Channel};
@@ -407,11 +409,39 @@ impl Authority {
         page.await
     }
 
+    /// Like [`Self::page`]. With a category, it keeps only the rows that statistics count in it.
+    pub async fn page_of(
+        &self,
+        request: &ListApprovalsRequest,
+        category: Option<Category>,
+        limit: usize,
+    ) -> Result<ListApprovalsResponse, CommandFailure> {
+        let Some(category) = category else { return self.page(request, limit).await };
+        let is_counted =
+            |record: HistoryRecord<'_>| record.is_counted(category, request.start_time);
+
+        // A page with too many rows is read again, so that its token skips none.
+        let mut size = usize::MAX;
+        loop {
+            let mut page = self.page(request, size).await?;
+            let records = HistoryRecord::all(&page);
+            match (0..records.len()).filter(|at| is_counted(records[*at])).nth(limit) {
+                Some(first_surplus) => size = first_surplus,
+                None => {
+                    page.approvals.retain(|one| is_counted(HistoryRecord::Approval(one)));
+                    page.budget_uses.retain(|one| is_counted(HistoryRecord::BudgetUse(one)));
+                    return Ok(page);
+                }
+            }
+        }
+    }
+
     /// Collects the pages of a list, up to a row limit. After `timeout`, it returns the rows found
     /// so far, with the next page's token.
     pub async fn list(
         &self,
         mut request: ListApprovalsRequest,
+        category: Option<Category>,
         limit: usize,
         timeout: Duration,
     ) -> Result<ListApprovalsResponse, CommandFailure> {
@@ -419,7 +449,7 @@ impl Authority {
         let mut all = ListApprovalsResponse::default();
         let mut left = limit;
         loop {
-            let next = self.page(&request, left).await?;
+            let next = self.page_of(&request, category, left).await?;
             left = left.saturating_sub(next.approvals.len() + next.budget_uses.len());
             all.approvals.extend(next.approvals);
             all.budget_uses.extend(next.budget_uses);
@@ -456,7 +486,7 @@ impl Authority {
     ) -> Result<Vec<Approval>, CommandFailure> {
         let states = states.iter().map(|state| (*state).into()).collect();
         let request = ListApprovalsRequest { states, ..Default::default() };
-        Ok(self.list(request, limit, Duration::MAX).await?.approvals)
+        Ok(self.list(request, None, limit, Duration::MAX).await?.approvals)
     }
 }
 

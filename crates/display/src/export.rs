@@ -1,4 +1,4 @@
-//! The CSV export (RFC 4180): one row for each approval or budget use.
+//! The CSV export (RFC 4180), and the cells of a workbook: one row for each approval or budget use.
 //!
 //! Requesters choose most of the text, and auditors open the file in a spreadsheet. So no cell may
 //! start a formula (CWE-1236), even if the spreadsheet splits lines at semicolons, as it does in
@@ -12,6 +12,7 @@ use approval_api::{
     proto::{Approval, ApprovalState, BudgetUse, Decision, FollowUp, OperationResult, Struct},
 };
 use csv::{QuoteStyle, Terminator, WriterBuilder};
+use jiff::civil::DateTime;
 
 use super::record::{HistoryRecord, context_json, is_erased, utc};
 
@@ -57,14 +58,69 @@ pub fn header() -> io::Result<Vec<u8>> {
 pub fn rows(records: &[HistoryRecord<'_>]) -> io::Result<Vec<u8>> {
     let mut writer = writer();
     for record in records {
-        let row = match record {
-            HistoryRecord::Approval(approval) => approval_row(approval),
-            HistoryRecord::BudgetUse(used) => use_row(used),
-        }
-        .map_err(|why| io::Error::other(format!("the context of {} {why}", record.id())))?;
-        writer.write_record(row.cells().map(text_cell))?;
+        writer.write_record(row(*record)?.cells().map(text_cell))?;
     }
     writer.into_inner().map_err(|error| error.into_error())
+}
+
+/// A cell of a workbook. A spreadsheet guesses the types of a CSV file, and reads the name `007` as
+/// a number.
+#[derive(Debug, PartialEq)]
+pub enum Cell {
+    /// With its invisible characters escaped. Empty if the column does not apply.
+    Text(String),
+    /// In UTC.
+    Time(DateTime),
+    Number(f64),
+}
+
+/// The columns of [`cells`]. The CSV file lacks the last one, because programs read it.
+pub fn columns() -> impl Iterator<Item = &'static str> {
+    HEADER.iter().copied().chain(["result_reported_utc"])
+}
+
+/// A record's row in a workbook.
+///
+/// # Errors
+///
+/// Fails if its context is invalid.
+pub fn cells(record: HistoryRecord<'_>) -> io::Result<Vec<Cell>> {
+    let row = row(record)?;
+    let reported = match record {
+        HistoryRecord::Approval(approval) => {
+            utc(follow_up_in_state(approval, ApprovalState::Consumed).time)
+        }
+        HistoryRecord::BudgetUse(_) => String::new(),
+    };
+
+    let texts = row.cells().chain([reported.as_str()]);
+    Ok(columns().zip(texts).map(|(column, text)| typed_cell(column, text)).collect())
+}
+
+fn typed_cell(column: &str, text: &str) -> Cell {
+    /// A spreadsheet would round a number with more digits.
+    const MAX_DIGITS: usize = f64::DIGITS as usize;
+
+    if column.ends_with("_utc")
+        && let Ok(time) = text.parse()
+    {
+        Cell::Time(time)
+    } else if column == "amount"
+        && text.bytes().filter(u8::is_ascii_digit).count() <= MAX_DIGITS
+        && let Ok(amount) = text.parse()
+    {
+        Cell::Number(amount)
+    } else {
+        Cell::Text(escaped(text))
+    }
+}
+
+fn row(record: HistoryRecord<'_>) -> io::Result<Row> {
+    match record {
+        HistoryRecord::Approval(approval) => approval_row(approval),
+        HistoryRecord::BudgetUse(used) => use_row(used),
+    }
+    .map_err(|why| io::Error::other(format!("the context of {} {why}", record.id())))
 }
 
 fn writer() -> csv::Writer<Vec<u8>> {
@@ -211,15 +267,21 @@ fn text_cell(text: &str) -> String {
         if starts_formula(part) {
             cell.push('\'');
         }
-        for c in part.chars() {
-            if is_misleading(c) {
-                cell.extend(c.escape_default());
-            } else {
-                cell.push(c);
-            }
-        }
+        cell.push_str(&escaped(part));
     }
     cell
+}
+
+fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_misleading(c) {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 /// Uses JSON's own escapes for everything that [`text_cell`] would change. So the cell keeps its
@@ -262,6 +324,26 @@ mod tests {
         ] {
             assert_eq!(text_cell(text), cell);
         }
+    }
+
+    #[test]
+    fn only_times_and_exact_amounts_are_values() {
+        let time = DateTime::constant(2027, 1, 3, 16, 5, 9, 0);
+        assert_eq!(typed_cell("ran_utc", "2027-01-03 16:05:09"), Cell::Time(time));
+        assert_eq!(typed_cell("amount", "14.99"), Cell::Number(14.99));
+
+        for (column, text) in [
+            ("person", "007"),
+            ("workspace", "1e5"),
+            ("reason", "2027-01-03 16:05:09"),
+            ("reason", "=1+1"),
+            ("amount", "9007199254740993"),
+            ("amount", ""),
+            ("ran_utc", ""),
+        ] {
+            assert_eq!(typed_cell(column, text), Cell::Text(text.to_owned()));
+        }
+        assert_eq!(typed_cell("reason", "a\u{202e}b"), Cell::Text(r"a\u{202e}b".to_owned()));
     }
 
     #[test]

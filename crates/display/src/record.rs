@@ -5,7 +5,11 @@ use std::cmp::Reverse;
 use approval_api::{
     digest::ContextError,
     escape::Sentence,
-    proto::{self, Approval, BudgetUse, ListApprovalsResponse, Struct},
+    proto::{self, Approval, ApprovalState, BudgetUse, ListApprovalsResponse, Struct},
+};
+use approval_core::approval::{
+    OperationResult, State,
+    category::{Category, Status},
 };
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;
@@ -38,6 +42,41 @@ impl<'a> HistoryRecord<'a> {
             Self::BudgetUse(used) => &used.id,
         }
     }
+
+    /// Whether statistics count it in a category, if their period starts at `since`. They leave out
+    /// an earlier request that ran in the period, which a list has.
+    pub fn is_counted(self, category: Category, since: Option<ProtoTimestamp>) -> bool {
+        let Self::Approval(approval) = self else { return category.includes(None) };
+
+        timestamp(approval.create_time) >= timestamp(since)
+            && status(approval).is_some_and(|status| category.includes(Some(status)))
+    }
+}
+
+/// `None` if a newer server has sent an unknown state.
+fn status(approval: &Approval) -> Option<Status> {
+    let state = match approval.state() {
+        ApprovalState::Unspecified => return None,
+        ApprovalState::Pending => State::Pending,
+        ApprovalState::Approved => State::Approved,
+        ApprovalState::Denied => State::Denied,
+        ApprovalState::Consumed => State::Consumed,
+        ApprovalState::Expired => State::Expired,
+        ApprovalState::Withdrawn => State::Withdrawn,
+        ApprovalState::Revoked => State::Revoked,
+        ApprovalState::Cancelled => State::Cancelled,
+    };
+    let result = match approval.result() {
+        proto::OperationResult::Unspecified => None,
+        proto::OperationResult::Succeeded => Some(OperationResult::Succeeded),
+        proto::OperationResult::Failed => Some(OperationResult::Failed),
+        proto::OperationResult::Unknown => Some(OperationResult::Unknown),
+    };
+    Some(Status { state, decide_time: timestamp(approval.decide_time), result })
+}
+
+fn timestamp(time: Option<ProtoTimestamp>) -> Option<Timestamp> {
+    time.and_then(|time| Timestamp::new(time.seconds, time.nanos).ok())
 }
 
 /// A context in canonical JSON (RFC 8785), which is not escaped for display. An unset context is
@@ -94,8 +133,7 @@ pub fn parse_time(text: &str) -> Result<Timestamp, InvalidTime> {
 
 /// A time in UTC, which sorts correctly as text: `2026-10-01 14:05:09`. Empty if it is unset.
 pub fn utc(time: Option<ProtoTimestamp>) -> String {
-    let time = time.and_then(|time| Timestamp::new(time.seconds, time.nanos).ok());
-    time.map(|time| time.strftime("%F %T").to_string()).unwrap_or_default()
+    timestamp(time).map(|time| time.strftime("%F %T").to_string()).unwrap_or_default()
 }
 
 /// The warning for a list with a `deleted_until_time`.

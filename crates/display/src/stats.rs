@@ -1,6 +1,7 @@
 //! The figures and hints of Insights, as the page and the terminal show them.
 
 use approval_api::proto::v1alpha::{ActionStats, GetStatsResponse, Stats};
+use approval_core::approval::category::Category;
 use jiff::{SignedDuration, Timestamp, civil::Time, tz::Offset};
 use prost_types::{Duration, Timestamp as ProtoTimestamp};
 
@@ -9,60 +10,90 @@ use super::record::retention_warning;
 /// A hint needs this many requests. With fewer, any share can be chance.
 const MIN_SAMPLE_SIZE: i32 = 20;
 
-/// The headings of [`action_cells`].
-pub const ACTION_HEADINGS: [&str; 10] = [
-    "Action",
-    "Requests",
-    "Approved",
-    "Denied",
-    "Expired",
-    "Never used",
-    "Failed",
-    "Unknown",
-    "Median",
-    "By budget",
-];
+/// The columns of a table of requests. The first is the sum of the others.
+pub const OUTCOME_COLUMNS: [Category; 7] = {
+    let [approved, denied, expired, withdrawn, cancelled, pending] = Category::OUTCOMES;
+    [Category::Requests, approved, denied, expired, withdrawn, cancelled, pending]
+};
 
-/// The requests that all shares are based on. Pending, withdrawn and cancelled ones do not count,
-/// because approvers may have had no time to answer them.
-pub fn settled(stats: &Stats) -> i32 {
-    stats.approved + stats.denied + stats.expired
+/// The columns of a table about what happened after the decision.
+pub const USE_COLUMNS: [Category; 5] =
+    [Category::Used, Category::Failed, Category::Unknown, Category::NeverUsed, Category::Allowed];
+
+pub const MEDIAN_LABEL: &str = "Median time to a decision";
+
+/// A category's name in a heading, a legend or a filter.
+pub fn label(category: Category) -> &'static str {
+    match category {
+        Category::Requests => "Requests",
+        Category::Decided => "Decided",
+        Category::Approved => "Approved",
+        Category::Denied => "Denied",
+        Category::ExpiredUndecided => "Expired undecided",
+        Category::WithdrawnUndecided => "Withdrawn undecided",
+        Category::CancelledUndecided => "Cancelled undecided",
+        Category::Pending => "Pending",
+        Category::Used => "Approved and used",
+        Category::NeverUsed => "Approved, never used",
+        Category::Failed => "Used and failed",
+        Category::Unknown => "Used, result unknown",
+        Category::Allowed => "Allowed by a budget",
+    }
+}
+
+pub fn count(stats: &Stats, category: Category) -> i32 {
+    match category {
+        Category::Requests => stats.requests,
+        Category::Decided => stats.approved + stats.denied,
+        Category::Approved => stats.approved,
+        Category::Denied => stats.denied,
+        Category::ExpiredUndecided => stats.expired,
+        Category::WithdrawnUndecided => stats.withdrawn,
+        Category::CancelledUndecided => stats.cancelled,
+        Category::Pending => stats.pending,
+        Category::Used => stats.used,
+        Category::NeverUsed => stats.unused,
+        Category::Failed => stats.failed,
+        Category::Unknown => stats.unknown,
+        Category::Allowed => stats.budget_uses,
+    }
 }
 
 /// Advice about one action, where its figures are clear.
 pub fn hints(stats: &Stats) -> Vec<String> {
     let Stats { approved, denied, expired, cancelled, used, unused, failed, .. } = *stats;
-    let settled = settled(stats);
+    let decided = count(stats, Category::Decided);
+    // Approvers may have had no time to answer the pending, withdrawn and cancelled requests.
+    let answerable = decided + expired;
     let mut hints = Vec::new();
 
     // One denial, revocation or stop shows that the question can matter.
     let was_never_prevented = denied == 0 && unused == 0 && cancelled == 0;
-    if was_never_prevented && reaches_percent(approved, settled, 90) {
+    if was_never_prevented && reaches_percent(approved, answerable, 90) {
         let median = duration(stats.decision_median);
         hints.push(format!(
-            "{approved} of {settled} approved, median {median}. Consider a case or a budget."
+            "{approved} approved and none denied, median {median}. Consider a case or a budget."
         ));
     }
 
-    if reaches_percent(expired, settled, 25) {
-        let share = share(expired, settled);
+    if reaches_percent(expired, answerable, 25) {
         hints.push(format!(
-            "{share} expire undecided. Check that approvers are notified, or raise pending_ttl."
+            "{expired} expired undecided, and {decided} were decided. \
+             Check that approvers are notified, or raise pending_ttl."
         ));
     }
-    if reaches_percent(denied, settled, 50) {
-        let share = share(denied, settled);
-        hints.push(format!("{share} are denied. Find out why requesters keep asking."));
-    }
-    if reaches_percent(unused, used + unused, 25) {
-        let share = share(unused, used + unused);
+    if reaches_percent(denied, decided, 50) {
         hints.push(format!(
-            "{share} of approvals are never used. Check that the requester retries."
+            "{denied} of {decided} decided were denied. Find out why requesters keep asking."
+        ));
+    }
+    if reaches_percent(unused, approved, 25) {
+        hints.push(format!(
+            "{unused} of {approved} approved were never used. Check that the requester retries."
         ));
     }
     if reaches_percent(failed, used, 25) {
-        let share = share(failed, used);
-        hints.push(format!("{share} of approved operations fail. Validate them before asking."));
+        hints.push(format!("{failed} of {used} operations failed. Validate them before asking."));
     }
     hints
 }
@@ -72,24 +103,7 @@ fn reaches_percent(part: i32, whole: i32, percent: i64) -> bool {
     whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
 }
 
-/// A row of the table of actions. The name is not escaped.
-pub fn action_cells(action: &ActionStats) -> [String; 10] {
-    let stats = action.stats.unwrap_or_default();
-    let settled = settled(&stats);
-    [
-        action_name(action).to_owned(),
-        stats.requests.to_string(),
-        share(stats.approved, settled),
-        share(stats.denied, settled),
-        share(stats.expired, settled),
-        stats.unused.to_string(),
-        stats.failed.to_string(),
-        stats.unknown.to_string(),
-        duration(stats.decision_median),
-        stats.budget_uses.to_string(),
-    ]
-}
-
+/// The name is not escaped.
 pub fn action_name(action: &ActionStats) -> &str {
     if action.action.is_empty() { "(other actions)" } else { &action.action }
 }
@@ -161,13 +175,13 @@ mod tests {
         for ([approved, denied, expired, used, unused, failed], expected) in [
             (
                 [412, 0, 0, 412, 0, 0],
-                "412 of 412 approved, median 4 s. Consider a case or a budget.",
+                "412 approved and none denied, median 4 s. Consider a case or a budget.",
             ),
-            ([18, 0, 2, 18, 0, 0], "18 of 20 approved"),
-            ([70, 0, 30, 70, 0, 0], "30 % expire undecided."),
-            ([10, 10, 0, 10, 0, 0], "50 % are denied."),
-            ([20, 1, 0, 15, 5, 0], "25 % of approvals are never used."),
-            ([20, 1, 0, 20, 0, 5], "25 % of approved operations fail."),
+            ([18, 0, 2, 18, 0, 0], "18 approved and none denied"),
+            ([70, 0, 30, 70, 0, 0], "30 expired undecided, and 70 were decided."),
+            ([10, 10, 0, 10, 0, 0], "10 of 20 decided were denied."),
+            ([20, 1, 0, 15, 5, 0], "5 of 20 approved were never used."),
+            ([20, 1, 0, 20, 0, 5], "5 of 20 operations failed."),
             ([411, 1, 0, 411, 0, 0], ""),
             ([19, 0, 0, 0, 19, 0], ""),
             ([76, 0, 24, 76, 0, 0], ""),
@@ -196,13 +210,6 @@ mod tests {
         assert_eq!(hints(&routine).len(), 1);
         assert!(hints(&Stats { approved: 21, unused: 1, ..routine }).is_empty());
         assert!(hints(&Stats { cancelled: 1, ..routine }).is_empty());
-    }
-
-    #[test]
-    fn shares_leave_out_pending_requests() {
-        let stats = Stats { requests: 9, approved: 3, denied: 1, pending: 5, ..Stats::default() };
-        let cells = action_cells(&ActionStats { stats: Some(stats), ..ActionStats::default() });
-        assert_eq!(cells[1..5], ["9", "75 %", "25 %", "0 %"]);
     }
 
     #[test]

@@ -17,7 +17,7 @@
 //! | `rpc::watch` | A stream gives up its turn before its first message, so each further page of pending approvals takes another. |
 //! | `rpc::watch::delivery` | A stream cannot hold a turn for its whole life, so it takes one for each large event. |
 //! | the inbox's `CurrentUser::begin_page` | A form commits without a turn, and needs one only if it responds with a page. |
-//! | the inbox's `search` | A search reads many batches, so it queues again between them. |
+//! | the inbox's `history_query` | A search reads many batches, so it queues again between them. |
 //! | the inbox's `pages::export` | A download continues after its handler has returned, so each batch takes a turn. |
 
 use std::{num::NonZero, sync::Arc, thread::available_parallelism};

@@ -45,25 +45,33 @@ impl HandlerPool {
             .create();
         pool.map(Self).context("cannot start the threads of the inbox page")
     }
+
+    /// Runs work in the pool. Dropping the future cancels the work. `None` if it has panicked.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let (mut sender, receiver) = oneshot::channel();
+        let task = async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                result = work => drop(sender.send(result)),
+            }
+        };
+        // The pool does not replace a thread that has panicked.
+        self.0.spawn_ok(AssertUnwindSafe(task).catch_unwind().map(drop));
+        receiver.await.ok()
+    }
 }
 
-/// A middleware that runs the handler in the pool. Dropping the request cancels the handler.
+/// A middleware that runs the handler in the pool.
 pub(crate) async fn run_in_pool(
-    State(HandlerPool(pool)): State<HandlerPool>,
+    State(pool): State<HandlerPool>,
     request: Request,
     next: Next,
 ) -> Result<Response, StatusCode> {
-    let (mut sender, receiver) = oneshot::channel();
-    let task = async move {
-        tokio::select! {
-            biased;
-            () = sender.closed() => {}
-            response = next.run(request) => drop(sender.send(response)),
-        }
-    };
-    // The pool does not replace a thread that has panicked.
-    pool.spawn_ok(AssertUnwindSafe(task).catch_unwind().map(drop));
-    receiver.await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
+    pool.run(next.run(request)).await.ok_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 //! | `pages` | the handlers of pages and forms |
 //! | `view` | the parts that several pages show |
 //! | `lookup` | reads approvals with the permissions of the current user |
+//! | `history_query` | the rows of the history and its exports |
 //! | `search` | matches approvals against search words |
 //! | `routes` | the tables of routes |
 //! | `admission` | the turns and limits of each person |
@@ -40,6 +41,7 @@ pub mod auth;
 pub mod config;
 mod form;
 mod handler_pool;
+mod history_query;
 mod lookup;
 mod pages;
 mod pending;
@@ -70,6 +72,7 @@ struct Inbox {
     login: LoginMethod,
     admission: Admission,
     logins: Logins,
+    handler_pool: HandlerPool,
 }
 
 impl Inbox {
@@ -98,9 +101,10 @@ pub async fn serve(
 ) {
     let Settings { listener, public_url, login, handler_pool } = settings;
     let admission = Admission::new();
-    let inbox = Arc::new(Inbox { service, sign_in, public_url, login, admission, logins });
+    let inbox =
+        Arc::new(Inbox { service, sign_in, public_url, login, admission, logins, handler_pool });
 
-    let app = routes::router(inbox.clone(), handler_pool);
+    let app = routes::router(inbox.clone());
     tokio::join!(
         http_server::serve(listener, app, HTTP_LIMITS),
         inbox.admission.slots.close_overdue(),

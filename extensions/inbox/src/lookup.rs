@@ -103,7 +103,7 @@ impl Inbox {
         loop {
             let count = page.approvals.len();
             left -= count;
-            self.retain_matching(user, &mut page.approvals, words).await?;
+            self.retain_matching(&user.caller, &user.namespace, &mut page.approvals, words).await?;
             found.add(page.approvals.into_iter().filter(|one| matches(one)), user.caller.policy());
             found.rest = page.rest;
 

@@ -16,8 +16,12 @@ use crate::{
     },
     assets,
     auth::{callback, login, one_time_link, request_checks, terminal},
-    handler_pool::{HandlerPool, run_in_pool},
-    pages::{self, passkeys, stop},
+    handler_pool::run_in_pool,
+    pages::{
+        self,
+        export::{self, Format},
+        passkeys, stop,
+    },
 };
 
 fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)> {
@@ -27,7 +31,9 @@ fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)>
         (Page, "/approvals/{id}/receipt", get(pages::receipt_download::download)),
         (Page, "/review", get(pages::review::page)),
         (Page, "/history", get(pages::history::page)),
-        (Page, "/history.csv", get(pages::export::download)),
+        (Page, "/history.csv", export::route(Format::Csv)),
+        (Page, "/history.json", export::route(Format::Json)),
+        (Page, "/history.xlsx", export::route(Format::Workbook)),
         (Page, "/insights", get(pages::insights::page)),
         (Page, "/passkeys", get(passkeys::list)),
         (Stream, "/changes", get(pages::refresh::stream)),
@@ -66,7 +72,7 @@ pub fn signed_in_paths() -> Vec<&'static str> {
     signed_in_routes().into_iter().map(|(_, path, _)| path).collect()
 }
 
-pub(crate) fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
+pub(crate) fn router(inbox: Arc<Inbox>) -> Router {
     let mut app = anonymous_routes();
     for (entrance, path, handler) in signed_in_routes() {
         let admission = from_fn_with_state((inbox.clone(), entrance), admit);
@@ -74,7 +80,7 @@ pub(crate) fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
     }
 
     let app = request_checks::with_limits(app)
-        .layer(from_fn_with_state(handler_pool, run_in_pool))
+        .layer(from_fn_with_state(inbox.handler_pool.clone(), run_in_pool))
         .layer(from_fn_with_state(inbox.clone(), count_response))
         .route("/static/{hash}/{name}", get(assets::serve));
     request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)

@@ -1,126 +1,121 @@
 //! The text search of the inbox and the history.
 
-use std::time::{Duration, Instant};
+use std::mem;
 
-use approval_api::names::Text;
+use approval_api::{
+    names::Namespace,
+    proto::{Approval, ApprovalState},
+};
 use approval_core::{
-    approval::{ApprovalView, Operation, OperationResult, budget::BudgetUseEvent},
+    approval::{ApprovalView, Operation, budget::BudgetUseEvent},
     error::Error,
 };
 use approval_display::{
+    self as display,
+    record::budget_share,
     scan::{find_matches, normalise, searchable_text},
     short_id,
 };
 use approval_policy::{Policy, title::Style};
 use approval_routes::without_hidden_values;
-use approval_service::{extension::Page, proto::policy::presentation, rpc::read::ApprovalQuery};
+use approval_service::{
+    extension::auth::Caller,
+    proto::{convert, policy::presentation},
+};
+use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 use uuid::Uuid;
 
-use super::{Inbox, auth::current_user::CurrentUser};
-
-/// How many rows a search reads at once. The database has no index for words.
-const BATCH_SIZE: usize = 500;
-
-/// After this time, a search reads no further batch, and shows its results so far.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::{Inbox, view::approval::card::as_of};
 
 /// Phones replace the plain quotation marks as people type.
 const QUOTATION_MARKS: [char; 10] = ['"', '\'', '`', '“', '”', '„', '‘', '’', '«', '»'];
 
 impl Inbox {
-    /// Searches the history below `before` until it has at least `wanted` rows, or
-    /// [`SEARCH_TIMEOUT`] has passed. Each batch takes a new turn.
-    pub(super) async fn search_history(
-        &self,
-        user: &CurrentUser,
-        query: &ApprovalQuery,
-        before: Option<Uuid>,
-        words: &str,
-        wanted: usize,
-    ) -> Result<Page, Error> {
-        let started = Instant::now();
-        let mut found = self.search_batch(user, query, before, words).await?;
-
-        while found.rest.is_some()
-            && found.approvals.len() + found.uses.len() < wanted
-            && started.elapsed() < SEARCH_TIMEOUT
-        {
-            user.caller.call().next_turn().await;
-            let older = self.search_batch(user, query, found.rest, words).await?;
-            found.approvals.extend(older.approvals);
-            found.uses.extend(older.uses);
-            found.rest = older.rest;
-            found.deleted_until = older.deleted_until;
-        }
-        Ok(found)
-    }
-
-    async fn search_batch(
-        &self,
-        user: &CurrentUser,
-        query: &ApprovalQuery,
-        before: Option<Uuid>,
-        words: &str,
-    ) -> Result<Page, Error> {
-        let mut batch = self.find(user, query.clone(), before, BATCH_SIZE).await?;
-        self.retain_matching(user, &mut batch.approvals, words).await?;
-        batch.uses.retain(|event| matches_use(event, user.caller.policy(), words));
-        Ok(batch)
-    }
-
     /// Keeps the approvals in which each word occurs, ignoring case, accents and quotation marks
-    /// around it: in the title, the action, the workspace's id or name, the requester, the reasons
-    /// or the parameters. Hidden values never match. A word also matches if it is the approval's id
-    /// or short id, or "failed" if its operation failed.
+    /// around it: in the text of the approval's row, the action, the workspace's id, the reasons or
+    /// the parameters. Hidden values never match. A word also matches if it is the approval's id or
+    /// short id.
     pub(super) async fn retain_matching(
         &self,
-        user: &CurrentUser,
+        caller: &Caller,
+        namespace: &Namespace,
         approvals: &mut Vec<ApprovalView>,
+        words: &str,
+    ) -> Result<(), Error> {
+        if words.is_empty() || approvals.is_empty() {
+            return Ok(());
+        }
+
+        let reader = self.service.reader_with_stops(caller, namespace, approvals).await?;
+        approvals.retain(|one| {
+            let outline = as_of(reader.now(), reader.outline(one), one);
+            let texts = approval_texts(&outline, reader.now());
+            let name = reader.workspace_name(one);
+            operation_matches(one.id(), &one.request.operation, name, texts, caller.policy(), words)
+        });
+        Ok(())
+    }
+
+    /// Like [`Self::retain_matching`], for budget uses.
+    pub(super) async fn retain_matching_uses(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        uses: &mut Vec<BudgetUseEvent>,
         words: &str,
     ) -> Result<(), Error> {
         if words.is_empty() {
             return Ok(());
         }
 
-        let reader = self.service.reader(&user.caller, &user.namespace, approvals).await?;
-        approvals.retain(|one| {
-            let reasons = [&one.request.reason].into_iter().chain(&one.additional_reasons);
-            let name = reader.workspace_name(one);
-            operation_matches(
-                one.id(),
-                one.status.result,
-                &one.request.operation,
-                name,
-                reasons,
-                user.caller.policy(),
-                words,
-            )
-        });
+        let ids: Vec<&str> = uses.iter().map(|event| event.workspace_id.as_str()).collect();
+        let names = self.service.workspace_names(caller, namespace, &ids).await?;
+
+        let policy = caller.policy();
+        for event in mem::take(uses) {
+            let used = convert::budget_use(&event, policy)?;
+            let name = names.get(&used.workspace_id);
+            let texts =
+                vec![format!("allowed {}", budget_share(&used, str::to_owned)), used.reason];
+            if operation_matches(event.used.id, &event.operation(), name, texts, policy, words) {
+                uses.push(event);
+            }
+        }
         Ok(())
     }
 }
 
-/// Whether a budget use contains the words. It is shown without the workspace's name.
-fn matches_use(event: &BudgetUseEvent, policy: &Policy, words: &str) -> bool {
-    words.is_empty()
-        || operation_matches(
-            event.used.id,
-            None,
-            &event.operation(),
-            "",
-            [&event.reason].into_iter(),
-            policy,
-            words,
-        )
+/// The reasons, the people and the outcome, in the words of a row.
+fn approval_texts(approval: &Approval, now: Timestamp) -> Vec<String> {
+    let mut texts: Vec<String> = display::reasons(approval).map(str::to_owned).collect();
+    texts.push(approval.requester_alias.clone());
+
+    let mut lines: Vec<_> = display::approvals(approval).collect();
+    lines.extend(display::lifting(approval));
+    // Otherwise any part of "pending" would match the whole inbox.
+    if approval.state() != ApprovalState::Pending {
+        lines.push(display::state(approval, now));
+    }
+    for line in lines {
+        let by = format!("{} by {} {}", line.word, line.by.principal, line.by.alias);
+        texts.extend([by, line.reason]);
+    }
+
+    match approval.state() {
+        ApprovalState::Approved => texts.push("approved, not used yet".to_owned()),
+        ApprovalState::Consumed => texts.push(display::result_heading(approval)),
+        _ => {}
+    }
+    texts
 }
 
-fn operation_matches<'a>(
+/// `texts` are searched in addition to the operation's own.
+fn operation_matches(
     id: Uuid,
-    result: Option<OperationResult>,
     operation: &Operation,
     workspace_name: &str,
-    reasons: impl Iterator<Item = &'a Text>,
+    mut texts: Vec<String>,
     policy: &Policy,
     words: &str,
 ) -> bool {
@@ -133,27 +128,23 @@ fn operation_matches<'a>(
         policy.describe(operation).title(workspace_name, Style::PLAIN)
     };
 
-    let mut texts = vec![
+    texts.extend([
         title,
         operation.action.to_string(),
         operation.workspace_id.to_string(),
         workspace_name.to_owned(),
         operation.requested_by.to_string(),
-    ];
+    ]);
     texts.extend(operation.on_behalf_of.iter().map(ToString::to_string));
-    texts.extend(reasons.map(ToString::to_string));
     let text = normalise(&texts.join(" ")) + &searchable_text(&operation.context, &rule);
     let text = without_accents(&without_hidden_values(&text));
 
     // Parts of an id do not match, or a search for "42" would find random requests.
     let id = id.to_string();
-    let has_failed = result == Some(OperationResult::Failed);
-    without_accents(&normalise(words)).split_whitespace().map(unquoted).all(|word| {
-        word == id
-            || word == short_id(&id)
-            || (has_failed && word == "failed")
-            || !find_matches(&text, word).is_empty()
-    })
+    without_accents(&normalise(words))
+        .split_whitespace()
+        .map(unquoted)
+        .all(|word| word == id || word == short_id(&id) || !find_matches(&text, word).is_empty())
 }
 
 /// Drops the Combining Diacritical Marks. The marks of other blocks are often whole vowels.

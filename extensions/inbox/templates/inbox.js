@@ -4,32 +4,16 @@ import { notice, readChoices, rememberChoices, restoreChoices } from "./forms.js
 const day = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
 const hour = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
 
-// Shows times in the reader's time zone. The server has written them in UTC.
+// Shows times in the reader's time zone. The server has written them in UTC. The history keeps that,
+// because its filter and the statistics count UTC days.
 function localise(page) {
-  for (const time of page.querySelectorAll("time")) {
+  for (const time of page.querySelectorAll("time:not(.utc time)")) {
     const then = new Date(time.dateTime);
     const isToday = day.format(then) === day.format(new Date());
-    if (time.closest(".history .age")) time.textContent = hour.format(then);
-    else if (isToday) time.textContent = `${hour.format(then)} today`;
+    if (isToday) time.textContent = `${hour.format(then)} today`;
     else if (time.matches(".in-sentence")) time.textContent = `${hour.format(then)} on ${day.format(then)}`;
     else time.textContent = `${day.format(then)}, ${hour.format(then)}`;
   }
-}
-
-// Groups the history by the reader's days. The server has grouped it by UTC days.
-function regroup(table) {
-  const days = [...table.tBodies];
-  let body;
-  for (const row of table.querySelectorAll("tr:has(time)")) {
-    const name = day.format(new Date(row.querySelector("time").dateTime));
-    if (body?.rows[0].textContent !== name) {
-      body = table.createTBody();
-      body.append(days[0].rows[0].cloneNode(true));
-      body.querySelector("th").textContent = name;
-    }
-    body.append(row);
-  }
-  for (const old of days) old.remove();
 }
 
 const FOCUSABLE = "a, button, input, summary";
@@ -274,7 +258,6 @@ if (currentRow)
 if (changes) saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
 enhance();
 localise(document);
-document.querySelectorAll(".history").forEach(regroup);
 if (changes) {
   listen();
   document.addEventListener("visibilitychange", listen);

@@ -354,6 +354,22 @@ impl<'a> Reader<'a> {
         summary
     }
 
+    /// The names, reasons and state of a [`summary`](Self::summary), and its stop. It has no title
+    /// and no notices, so it is cheap enough for a search.
+    pub fn outline(&self, approval: &ApprovalView) -> proto::Approval {
+        let policy = self.caller.policy();
+        let mut outline =
+            convert::without_highlights(approval, &approval.annotations, policy, String::new());
+        if !self.may_list(approval) {
+            convert::hide_last_run(&mut outline, self.caller.principal());
+            convert::hide_aliases(&mut outline);
+        }
+
+        let stop = outline.cancellation.as_ref().and_then(|it| self.stops.get(&it.stop_id));
+        outline.reader_view.get_or_insert_default().stop = stop.cloned();
+        outline
+    }
+
     /// An approval as the API returns it.
     pub fn message(&self, approval: &ApprovalView) -> Result<proto::Approval, Error> {
         convert::with_context(self.summary(approval), approval)

@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::{
     database::Database,
     documents::recipe,
+    export::json_ids,
     fixture::Fixture,
     harness::Caller,
     program::Person,
@@ -32,10 +33,13 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     let all = viewer.runs(&["stats"]).await;
     let text = all.out.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     for words in [
-        "requests: 962 (782 approved, 150 denied, 30 expired, 0 withdrawn, 0 cancelled, 0 pending)",
-        "\nrun_command 412 100 % 0 % 0 % 0 14 0 4 s 0\n",
-        "\nrun_command: 412 of 412 approved, median 4 s. Consider a case or a budget.\n",
-        "\ndeploy: 30 % expire undecided.",
+        "requests: 962 (782 approved, 150 denied, 30 expired undecided, 0 withdrawn undecided, \
+         0 cancelled undecided, 0 pending)",
+        "\napproved: 782 of 932 decided (84 %)\n",
+        "\nrun_command 412 412 0 0 0 0 0\n",
+        "\nrun_command 412 14 0 0 0 4 s\n",
+        "\nrun_command: 412 approved and none denied, median 4 s. Consider a case or a budget.\n",
+        "\ndeploy: 30 expired undecided, and 70 were decided.",
     ] {
         assert!(text.contains(words), "{words}: {all:?}");
     }
@@ -58,7 +62,25 @@ async fn unknown_results_have_their_own_column() {
     backend.report(&used.id, OperationResult::Unknown, "").await.unwrap();
     let table = Person::of("viewer", server.address).runs(&["stats"]).await.out;
     let words = table.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words.contains("secret_write 1 100 % 0 % 0 % 0 0 1 "), "{table}");
+    assert!(words.contains("secret_write 1 0 1 0 0 "), "{table}");
+}
+
+#[tokio::test]
+async fn limited_list_of_a_figure_continues_without_a_gap() {
+    let Fixture { database, server, .. } = Fixture::new().await;
+    fill(&database, 0).await;
+    let viewer = Person::of("viewer", server.address);
+    let failed = ["list", "--counted-as", "failed", "--output", "json"];
+    let list = async |more: &[&str]| viewer.runs(&[&failed[..], more].concat()).await.out;
+
+    let first = list(&["--limit", "3"]).await;
+    let token = serde_json::from_str::<Value>(&first).unwrap()["nextPageToken"].take();
+    let rest = list(&["--page-token", token.as_str().unwrap()]).await;
+
+    let all = json_ids(list(&[]).await);
+    assert_eq!(all.len(), 16);
+    assert_eq!(json_ids(first), all[..3]);
+    assert_eq!(json_ids(rest), all[3..]);
 }
 
 #[tokio::test]

@@ -82,7 +82,13 @@ async fn insights_count_commands_by_rule() {
         "uptime",
         "2 requests, 2 approved",
     ];
-    check(&alice.read("/insights").await, &rows, &["database-drop", "allow = true"]);
+    let page = alice.read("/insights").await;
+    let text = regex::Regex::new("</?a\\b[^>]*>").unwrap().replace_all(&page, "");
+    check(&text, &rows, &["database-drop", "allow = true"]);
+
+    let listed = alice.read("/history?state=REQUESTS&topic=delete-files").await;
+    assert_eq!(listed.matches("href=\"/approvals/").count(), 3);
+    check(&listed, &["Only commands that match delete-files"], &["uptime", "dropdb"]);
 }
 
 /// All commands are one action, so the previous request can be another command.

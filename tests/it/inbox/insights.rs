@@ -1,10 +1,16 @@
 //! The Insights page.
 
-use serde_json::json;
+use approval_client::proto::ApprovalState;
+use serde_json::{Value, json};
 
-use super::OidcInbox;
+use super::{
+    OidcInbox,
+    reading::{Reader, check},
+};
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
+    export::csv_ids,
+    harness::request,
     samples::history::fill,
 };
 
@@ -20,7 +26,7 @@ async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
     fill(&site.database, 90).await;
     site.request("w1", "secret_write").await;
     browser.press("link", "Insights").await;
-    browser.see("412 of 412 approved, median 4 s. Consider a case or a budget.").await;
+    browser.see("412 approved and none denied, median 4 s. Consider a case or a budget.").await;
 
     for (width, height) in [PHONE, DESKTOP] {
         for scheme in ["light", "dark"] {
@@ -49,7 +55,7 @@ async fn insights_work_without_javascript() {
     fill(&site.database, 90).await;
 
     site.log_in(&mut browser, "alice", "/insights").await;
-    browser.see("30 % expire undecided").await;
+    browser.see("30 expired undecided").await;
 
     browser.press("link", "90 days").await;
     browser.see("Requests per day").await;
@@ -92,6 +98,7 @@ async fn insights_count_decided_requests_and_use_the_colours_of_the_inbox() {
     site.log_in(&mut browser, "alice", "/insights").await;
     let totals = "return (await page.locator('.totals strong').allInnerTexts()).slice(0, 2)";
     assert_eq!(browser.run(totals).await, json!(["3", "50 %"]));
+    browser.see("1 of 2 decided").await;
 
     let mut colour = async |path: &str, selector: &str, property: &str| {
         browser.open(&site.url(path)).await;
@@ -106,4 +113,108 @@ async fn insights_count_decided_requests_and_use_the_colours_of_the_inbox() {
         let bar = colour("/insights", &format!("rect.series-{series}"), "fill").await;
         assert_eq!(bar, colour(path, selector, property).await, "{series}");
     }
+}
+
+/// The figures in a table's last row, by their headings.
+async fn last_row(browser: &mut Browser, table: &str) -> Value {
+    let script = format!(
+        "return await page.locator('[aria-label=\"{table}\"] table').evaluate(({{ rows }}) => {{
+            const cells = [...rows[rows.length - 1].cells];
+            return Object.fromEntries(cells.map((cell, at) => [rows[0].cells[at].textContent, cell.textContent]));
+        }})"
+    );
+    browser.run(&script).await
+}
+
+const LISTED_WORKSPACES: &str = "await page.waitForURL(/history/);
+    return await page.locator('.history .line a bdi').allInnerTexts()";
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn every_request_of_a_day_has_an_outcome_in_the_chart() {
+    let mut browser = Browser::new(DESKTOP).await;
+    let site = OidcInbox::new().await;
+    let bob = site.process.caller("bob").await;
+    bob.approve(&site.request("w1", "delete_workspace").await).await;
+    bob.deny(&site.request("w2", "delete_workspace").await).await;
+    site.backend.withdraw(&site.request("w3", "delete_workspace").await).await.unwrap();
+
+    site.log_in(&mut browser, "alice", "/insights").await;
+
+    let colours = "return await page.locator('.chart rect').evaluateAll((bars) =>
+        new Set(bars.map((bar) => getComputedStyle(bar).fill).filter((fill) => fill !== 'rgb(0, 0, 0)')).size)";
+    assert_eq!(browser.run(colours).await, 3);
+    let today = last_row(&mut browser, "Figures of requests per day").await;
+    assert_eq!(today["Withdrawn undecided"], "1");
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn approval_that_was_stopped_counts_as_approved_everywhere() {
+    let mut browser = Browser::new(DESKTOP).await;
+    let site = OidcInbox::new().await;
+    let bob = site.process.caller("bob").await;
+    let id = site.request("w1", "org_token_mint").await;
+    bob.approve(&id).await;
+    site.process.caller("carol").await.approve(&id).await;
+    let stop = bob.stop("w1", "").await.unwrap();
+    bob.until_state(&id, ApprovalState::Cancelled).await;
+    bob.resume(&stop).await.unwrap();
+    site.request("w1", "org_token_mint").await;
+    bob.approve(&site.request("w2", "secret_write").await).await;
+
+    site.log_in(&mut browser, "alice", "/insights").await;
+
+    browser.see("2 requests, 1 approved").await;
+    assert_eq!(last_row(&mut browser, "Outcomes by action").await["Approved"], "2");
+    browser.run("await page.locator('.subtitle a').last().click()").await;
+    assert_eq!(browser.run(LISTED_WORKSPACES).await, json!(["w1"]));
+    check(&browser.text().await, &["most frequent operations", "Stopped by bob"], &[]);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn figure_links_to_its_rows_with_a_filter_of_the_same_name() {
+    let mut browser = Browser::new(DESKTOP).await;
+    let site = OidcInbox::new().await;
+    let bob = site.process.caller("bob").await;
+    site.database.set_clock_offset("-2 days").await;
+    let undecided = site.request("w1", "delete_workspace").await;
+    let unused = site.backend.obtain_approval(&bob, request("w2", "delete_workspace")).await;
+    site.database.set_clock_offset("0 days").await;
+    for id in [undecided, unused] {
+        bob.until_state(&id, ApprovalState::Expired).await;
+    }
+    site.log_in(&mut browser, "alice", "/insights").await;
+    assert_eq!(last_row(&mut browser, "Outcomes by action").await["Expired undecided"], "1");
+
+    browser
+        .run("await page.locator('[aria-label=\"Outcomes by action\"] td:nth-child(5) a').click()")
+        .await;
+
+    assert_eq!(browser.run(LISTED_WORKSPACES).await, json!(["w1"]));
+    let filters = "const box = page.getByLabel('Only what was requested on these days');
+        const result = await page.locator('[name=state] :checked').textContent();
+        return [result, await box.isVisible() && await box.isChecked()]";
+    assert_eq!(browser.run(filters).await, json!(["Expired undecided", true]));
+
+    browser.run("await page.locator('[name=state]').selectOption({ label: 'Expired, approved or not' })").await;
+    browser.press("button", "Apply").await;
+    browser.see("Delete workspace w2").await;
+    assert_eq!(browser.run(LISTED_WORKSPACES).await, json!(["w2", "w1"]));
+}
+
+#[tokio::test]
+async fn link_of_a_frequent_request_lists_only_the_sample() {
+    let site = OidcInbox::new().await;
+    fill(&site.database, 100).await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+
+    let page = alice.read("/insights").await;
+
+    let link = regex::Regex::new(r#"href="/history(\?[^"]*topic=[^"]*)">([0-9]+)<"#).unwrap();
+    let [query, count] = link.captures(&page).unwrap().extract().1;
+    let exported = alice.download(&format!("/history.csv{}", query.replace("&amp;", "&"))).await;
+    assert_eq!(count, "500");
+    assert_eq!(csv_ids(exported).len(), 500);
 }

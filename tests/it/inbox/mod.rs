@@ -9,6 +9,7 @@ mod deciding;
 mod drafts;
 mod earlier;
 mod equal_titles;
+mod exports;
 mod finding;
 mod forms;
 mod groups;

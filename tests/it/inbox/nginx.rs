@@ -27,7 +27,7 @@ const MAX_RELAYED_BYTES: u64 = 200_000;
 
 /// Returns the export's text, or `failed`.
 const DOWNLOAD: &str = "return await page.evaluate(async () =>
-    (await fetch('/history.csv')).text().catch(() => 'failed'))";
+    (await fetch('/history.csv?state=ALL')).text().catch(() => 'failed'))";
 
 fn location_in_guide() -> String {
     let guide = read("docs/guides/inbox.md");

@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use approval_client::proto::{ListApprovalsRequest, ListApprovalsResponse};
+use approval_core::approval::category::Category;
 use approval_display::{
     export,
     record::{HistoryRecord, retention_warning},
@@ -16,6 +17,7 @@ use crate::{authority::Authority, exit::CommandFailure, output::print_stderr};
 pub(super) struct Export<'a> {
     authority: &'a Authority,
     request: ListApprovalsRequest,
+    category: Option<Category>,
     limit: usize,
     /// The page that was read last.
     page: ListApprovalsResponse,
@@ -28,10 +30,11 @@ impl<'a> Export<'a> {
     pub(super) async fn start(
         authority: &'a Authority,
         request: ListApprovalsRequest,
+        category: Option<Category>,
         limit: usize,
     ) -> Result<Self, CommandFailure> {
-        let page = authority.page(&request, limit).await?;
-        Ok(Self { authority, request, limit, page, written: 0 })
+        let page = authority.page_of(&request, category, limit).await?;
+        Ok(Self { authority, request, category, limit, page, written: 0 })
     }
 
     pub(super) async fn write_csv(mut self) -> Result<(), CommandFailure> {
@@ -85,7 +88,8 @@ impl<'a> Export<'a> {
             }
 
             self.request.page_token.clone_from(&self.page.next_page_token);
-            let next = self.authority.page(&self.request, self.limit - self.written).await;
+            let left = self.limit - self.written;
+            let next = self.authority.page_of(&self.request, self.category, left).await;
             self.page = next.inspect_err(|_| {
                 progress("\n");
                 print_stderr(&format!(

@@ -10,13 +10,17 @@ use approval_api::escape::{Sentence, quoted};
 use approval_client::proto::{
     Approval, ApprovalState, BudgetUse, BudgetUses, Eligibility, ListApprovalsRequest,
 };
+use approval_core::approval::category::Category;
 use approval_display as display;
 use approval_display::{
     quorum::any_of,
     record::{self, HistoryRecord},
     short_id,
 };
-use clap::{Args, ValueEnum};
+use clap::{
+    Args, ValueEnum,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
 use jiff::Timestamp;
 
 use crate::{
@@ -74,6 +78,7 @@ Examples:
   approvalctl list
   approvalctl list --state denied --state revoked --limit 20
   approvalctl list --person alice
+  approvalctl list --counted-as never-used --since 2026-10-01
   approvalctl list --action delete_workspace --output json
   approvalctl list --since 2026-10-01 --until 2027-01-01 --output csv \\
     > q4.csv")]
@@ -83,6 +88,10 @@ pub struct List {
     /// Only this state; can be repeated. `allowed` selects the uses of budgets.
     #[arg(long = "state", value_enum, value_name = "STATE")]
     states: Vec<State>,
+    /// Only what `stats` counts as this. Like there, the dates then apply only to the time of the
+    /// request.
+    #[arg(long, value_name = "FIGURE", value_parser = category_parser(), conflicts_with = "states")]
+    counted_as: Option<Category>,
     /// Only approvals whose requester or approver has this text in their name.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     person: String,
@@ -92,7 +101,7 @@ pub struct List {
     /// Only those requested or run since this date (midnight in UTC) or time (RFC 3339).
     #[arg(long, value_name = "DATE", value_parser = record::parse_time)]
     since: Option<Timestamp>,
-    /// Only those requested or run before this date or time.
+    /// Only those requested or run before this date or time. That day is not included.
     #[arg(long, value_name = "DATE", value_parser = record::parse_time)]
     until: Option<Timestamp>,
     /// Show at most this many, newest first.
@@ -163,6 +172,20 @@ fn budget_uses(states: &[State]) -> BudgetUses {
     }
 }
 
+fn category_parser() -> impl TypedValueParser<Value = Category> {
+    PossibleValuesParser::new(Category::ALL.iter().map(|category| category.as_str()))
+        .try_map(|name| name.parse::<Category>())
+}
+
+/// The states for which to ask the server, to find a category's records.
+fn states_of(category: Category) -> Vec<State> {
+    if category == Category::Allowed {
+        return vec![State::Allowed];
+    }
+    let states = category.states().iter();
+    states.filter_map(|state| State::from_str(state.as_str(), true).ok()).collect()
+}
+
 impl WorkspaceFilter {
     /// A display name matches nothing, so this prints the ids that it may stand for.
     pub(crate) async fn warn_about_names(&self, authority: &Authority) {
@@ -211,7 +234,7 @@ impl Pending {
             if self.filter.actions.is_empty() { "nothing" } else { "no matching request" };
         let scope = self.filter.workspace_filter.scope(&authority);
         let request = self.filter.request([ApprovalState::Pending].into_iter());
-        let mut listed = authority.list(request, usize::MAX, Duration::MAX).await?;
+        let mut listed = authority.list(request, None, usize::MAX, Duration::MAX).await?;
         listed.approvals.sort_by_key(|approval| {
             (
                 !can_approve(approval),
@@ -242,6 +265,8 @@ impl List {
         let authority = self.connection.open().await?;
         self.filter.workspace_filter.warn_about_names(&authority).await;
 
+        let category = self.counted_as;
+        let states = category.map_or(self.states, states_of);
         let request = ListApprovalsRequest {
             person: self.person,
             on_behalf_of: self.on_behalf_of,
@@ -249,24 +274,30 @@ impl List {
             page_token: self.page_token,
             start_time: self.since.map(times::to_proto),
             end_time: self.until.map(times::to_proto),
-            budget_uses: budget_uses(&self.states).into(),
-            ..self.filter.request(self.states.into_iter().filter_map(State::of_approval))
+            budget_uses: budget_uses(&states).into(),
+            ..self.filter.request(states.into_iter().filter_map(State::of_approval))
         };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
 
         match self.output {
             Format::Text => {}
             Format::Json => {
-                return Export::start(&authority, request, limit).await?.write_json().await;
+                return Export::start(&authority, request, category, limit)
+                    .await?
+                    .write_json()
+                    .await;
             }
             Format::Csv => {
-                return Export::start(&authority, request, limit).await?.write_csv().await;
+                return Export::start(&authority, request, category, limit)
+                    .await?
+                    .write_csv()
+                    .await;
             }
         }
 
         // A script would take a part of the list for all of it.
         let timeout = if io::stdout().is_terminal() { CALL_TIMEOUT } else { Duration::MAX };
-        let listed = authority.list(request, limit, timeout).await?;
+        let listed = authority.list(request, category, limit, timeout).await?;
         let listing = Listing::new(&authority, &listed.approvals).await;
 
         let records = HistoryRecord::all(&listed);
@@ -361,6 +392,7 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         after("approved by ", &display::approvers(approval)),
         ended,
     ];
+    parts.push(after("result reported ", &times::date(display::late_report_time(approval))));
     if let Some(lift) = display::lifting(approval) {
         let time = times::date(lift.time);
         let details = statement(lift.by.name(), &time, "", &abbreviate(&lift.reason));

@@ -1,15 +1,18 @@
 //! `stats`.
 
+use std::array;
+
 use approval_api::{
     escape::{Sentence, quoted},
-    proto::{
-        v1alpha,
-        v1alpha::{GetStatsRequest, GetStatsResponse},
-    },
+    proto::v1alpha::{GetStatsRequest, GetStatsResponse},
 };
+use approval_core::approval::category::Category;
 use approval_display::{
     record::parse_time,
-    stats::{ACTION_HEADINGS, action_cells, duration, period, warnings},
+    stats::{
+        MEDIAN_LABEL, OUTCOME_COLUMNS, USE_COLUMNS, action_name, count, duration, label, period,
+        share, warnings,
+    },
 };
 use clap::Args;
 use jiff::Timestamp;
@@ -23,7 +26,7 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-A request counts on the UTC day on which it was made. The JSON output also has the figures of each day.
+A request counts on the UTC day on which it was made. The JSON output also has the figures of each day. `list --counted-as` shows the records behind a figure.
 
 Examples:
   approvalctl stats
@@ -34,7 +37,7 @@ pub struct Stats {
     /// end]
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     since: Option<Timestamp>,
-    /// The end of the period, exclusive [default: the end of today, UTC]
+    /// The end of the period. This day or time is not included [default: the end of today, UTC]
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     until: Option<Timestamp>,
     #[command(flatten)]
@@ -70,27 +73,75 @@ fn describe(stats: &GetStatsResponse, scope: &str) -> String {
     }
 
     let total = stats.total.unwrap_or_default();
-    let v1alpha::Stats {
-        requests, approved, denied, expired, withdrawn, cancelled, pending, ..
-    } = total;
-    let median = duration(total.decision_median);
-    let p90 = duration(total.decision_p90);
+    let outcomes = Category::OUTCOMES
+        .map(|outcome| format!("{} {}", count(&total, outcome), label(outcome).to_lowercase()));
+    let decided = count(&total, Category::Decided);
+    let lines = [
+        period(stats),
+        format!("requests: {} ({})", total.requests, outcomes.join(", ")),
+        format!(
+            "approved: {} of {decided} decided ({})",
+            total.approved,
+            share(total.approved, decided)
+        ),
+        format!(
+            "time to a decision: median {}, 90th percentile {}",
+            duration(total.decision_median),
+            duration(total.decision_p90)
+        ),
+    ];
 
-    let headings = ACTION_HEADINGS.map(str::to_uppercase);
-    let mut table = Table::new(headings.each_ref().map(String::as_str));
-    let mut hints = String::new();
-    for action in &stats.actions {
-        table.row(action_cells(action));
-        let name = quoted(&action.action);
-        hints.extend(action.hints.iter().map(|hint| format!("{name}: {}\n", Sentence(hint))));
+    let mut text =
+        format!("{}\n\n{}\n{}", lines.join("\n"), outcome_table(stats), use_table(stats));
+    if stats.actions.iter().any(|action| !action.hints.is_empty()) {
+        text.push('\n');
     }
+    for action in &stats.actions {
+        let name = quoted(&action.action);
+        text.extend(action.hints.iter().map(|hint| format!("{name}: {}\n", Sentence(hint))));
+    }
+    text
+}
 
-    let gap = if hints.is_empty() { "" } else { "\n" };
-    format!(
-        "{}\n\
-        requests: {requests} ({approved} approved, {denied} denied, {expired} expired, {withdrawn} withdrawn, {cancelled} cancelled, {pending} pending)\n\
-        time to a decision: median {median}, 90th percentile {p90}\n\n\
-        {table}{gap}{hints}",
-        period(stats)
-    )
+fn outcome_table(stats: &GetStatsResponse) -> Table<8> {
+    let mut table = table_of_actions(OUTCOME_COLUMNS.map(label));
+    for action in &stats.actions {
+        let figures = action.stats.unwrap_or_default();
+        let counts = OUTCOME_COLUMNS.map(|category| count(&figures, category).to_string());
+        table.row(cells([action_name(action).to_owned()].into_iter().chain(counts)));
+    }
+    table
+}
+
+fn use_table(stats: &GetStatsResponse) -> Table<7> {
+    let mut table = table_of_actions(USE_COLUMNS.map(label).into_iter().chain([MEDIAN_LABEL]));
+    for action in &stats.actions {
+        let figures = action.stats.unwrap_or_default();
+        let counts = USE_COLUMNS.map(|category| count(&figures, category).to_string());
+        let name = action_name(action).to_owned();
+        let median = duration(figures.decision_median);
+        table.row(cells([name].into_iter().chain(counts).chain([median])));
+    }
+    table
+}
+
+fn table_of_actions<const COLUMNS: usize>(
+    labels: impl IntoIterator<Item = &'static str>,
+) -> Table<COLUMNS> {
+    let headings: [String; COLUMNS] = cells(["Action"].into_iter().chain(labels).map(heading));
+    Table::new(headings.each_ref().map(String::as_str))
+}
+
+/// Breaks a label at the space nearest to its middle, so that its column stays narrow.
+fn heading(label: &str) -> String {
+    let mut heading = label.to_uppercase();
+    let spaces = label.match_indices(' ').map(|(at, _)| at);
+    if let Some(at) = spaces.min_by_key(|at| at.abs_diff(label.len() / 2)) {
+        heading.replace_range(at..=at, "\n");
+    }
+    heading
+}
+
+fn cells<const COLUMNS: usize>(mut cells: impl Iterator<Item = String>) -> [String; COLUMNS] {
+    array::from_fn(|_| cells.next().unwrap_or_default())
 }

@@ -48,7 +48,8 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
             let mut record = String::new();
             for (heading, cell) in self.headings.iter().zip(row) {
                 if !cell.is_empty() {
-                    record += &format!("{:width$}  {cell}\n", heading.to_lowercase());
+                    let heading = heading.to_lowercase().replace('\n', " ");
+                    record += &format!("{heading:width$}  {cell}\n");
                 }
             }
             records.push(record);

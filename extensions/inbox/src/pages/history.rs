@@ -2,12 +2,12 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-use approval_api::names::Action;
+use approval_api::{digest::RequestHash, escape::quoted, names::Action};
 use approval_core::{
-    approval::{ApprovalView, State as ApprovalState, budget::BudgetUseEvent, period::Period},
+    approval::{ApprovalView, budget::BudgetUseEvent, period::Period},
     error::Error,
 };
-use approval_display::record::retention_warning;
+use approval_display::{record::retention_warning, short_id};
 use approval_policy::Policy;
 use approval_service::{
     extension::Page,
@@ -23,7 +23,11 @@ use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 use uuid::Uuid;
 
-use super::{choose_workspace, list_query::ListQuery};
+use super::{
+    choose_workspace,
+    list_query::{InvalidFilter, ListQuery},
+    result_filter::{self, ResultOption},
+};
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
@@ -36,17 +40,6 @@ use crate::{
 
 /// Approvals and budget uses on a page.
 const PAGE_SIZE: usize = 50;
-
-/// The states to choose from. Pending requests are on the list.
-const STATES: [ApprovalState; 7] = [
-    ApprovalState::Approved,
-    ApprovalState::Consumed,
-    ApprovalState::Denied,
-    ApprovalState::Expired,
-    ApprovalState::Withdrawn,
-    ApprovalState::Revoked,
-    ApprovalState::Cancelled,
-];
 
 pub(super) enum HistoryRow {
     Approval(Box<Row>),
@@ -78,21 +71,59 @@ pub(super) fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
 
 #[derive(Template)]
 #[template(path = "history.html", whitespace = "minimize")]
-struct HistoryPage {
+struct HistoryPage<'a> {
     layout: Layout,
     namespace: String,
-    words: String,
+    query: &'a ListQuery,
     /// Whether a filter other than the words is set.
     has_filters: bool,
-    days: Vec<Day>,
-    export_link: String,
-    retention_warning: Option<String>,
-    states: Vec<Choice>,
+    results: Vec<(&'static str, Vec<ResultOption>)>,
     filters: Filters,
+    /// Why the filters cannot be applied.
+    problem: Option<String>,
+    /// The link to the same list with the pending requests, if they are left out by default.
+    with_pending: Option<String>,
+    days: Vec<Day>,
+    retention_warning: Option<String>,
     /// How far back the search got, if it stopped before the page was full.
     searched: Option<ProtoTimestamp>,
     /// The link to older approvals, if there may be more.
     older: Option<String>,
+}
+
+impl<'a> HistoryPage<'a> {
+    /// The page with its form, but no rows yet.
+    fn new(user: &CurrentUser, query: &'a ListQuery, listed: &[ApprovalView]) -> Self {
+        Self {
+            layout: user.layout("History", "/history"),
+            namespace: user.namespace.to_string(),
+            query,
+            has_filters: query.history_fields().iter().any(|(name, _)| *name != "words"),
+            results: result_filter::options(),
+            filters: Filters::new(query, user.caller.policy(), listed),
+            problem: None,
+            with_pending: None,
+            days: Vec::new(),
+            retention_warning: None,
+            searched: None,
+            older: None,
+        }
+    }
+
+    fn is_chosen(&self, option: &ResultOption) -> bool {
+        option.value == self.query.state.as_str()
+    }
+
+    fn topic_label(&self) -> String {
+        match RequestHash::parse(self.query.topic.as_str()) {
+            Ok(_) => "Only one of the most frequent operations".to_owned(),
+            Err(_) => format!("Only commands that match {}", quoted(&self.query.topic)),
+        }
+    }
+
+    fn oldest_label(&self) -> String {
+        format!("Only back to request {}", quoted(short_id(&self.query.oldest)))
+    }
 }
 
 /// An option of a filter.
@@ -106,6 +137,7 @@ fn choices<'a>(chosen: &str, values: impl Iterator<Item = &'a str>) -> Vec<Choic
 }
 
 /// The filters of the history and of the list.
+#[derive(Default)]
 pub(crate) struct Filters {
     pub(crate) actions: Vec<Choice>,
     pub(crate) workspace: String,
@@ -154,41 +186,46 @@ async fn render_page(
     user: &CurrentUser,
     query: &ListQuery,
 ) -> Result<Response, Error> {
-    let (search, before) = query.search_by_state(&STATES)?;
-    let words = query.words.as_str();
-    let has_period = search.period != Period::default();
-    let found = match words {
-        "" => inbox.find(user, search, before, PAGE_SIZE).await?,
-        words => inbox.search_history(user, &search, before, words, PAGE_SIZE).await?,
+    let history = match query.history() {
+        Ok(history) => history,
+        Err(invalid) => return Ok(form_with_problem(user, query, invalid)),
     };
+    let has_period = history.filters.period != Period::default();
+
+    let found = inbox.history_page(&user.caller, &user.namespace, history, PAGE_SIZE).await?;
     let rows = history_rows(inbox, user, &found).await?;
 
-    let fields = query.history_fields();
-    let older = found.rest.map(|last| {
-        let last = last.to_string();
-        link(
-            "/history",
-            &user.namespace,
-            &[&fields[..], &[("words", words), ("before", last.as_str())]].concat(),
-        )
-    });
-
-    let states = STATES.iter().map(|state| state.as_str()).chain([BudgetUseEvent::TYPE_NAME]);
     let deleted_until = if has_period || found.rest.is_none() { found.deleted_until } else { None };
     let page = HistoryPage {
-        layout: user.layout("History", "/history"),
-        namespace: user.namespace.to_string(),
-        words: words.to_owned(),
-        has_filters: !fields.is_empty(),
-        export_link: link("/history.csv", &user.namespace, &fields),
+        with_pending: match query.state.as_str() {
+            "" => Some(link_with(user, query, "state", result_filter::ALL)),
+            _ => None,
+        },
         retention_warning: deleted_until.map(convert::timestamp).map(retention_warning),
-        states: choices(&query.state, states),
-        filters: Filters::new(query, user.caller.policy(), &found.approvals),
         searched: if rows.len() < PAGE_SIZE { found.rest.and_then(time_of) } else { None },
         days: by_day(rows),
-        older,
+        older: found.rest.map(|last| link_with(user, query, "before", &last.to_string())),
+        ..HistoryPage::new(user, query, &found.approvals)
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+pub(super) fn form_with_problem(
+    user: &CurrentUser,
+    query: &ListQuery,
+    invalid: InvalidFilter,
+) -> Response {
+    let page = HistoryPage {
+        has_filters: true,
+        problem: Some(invalid.0),
+        ..HistoryPage::new(user, query, &[])
+    };
+    render(StatusCode::BAD_REQUEST, &page)
+}
+
+/// The link to the history with the query's filters, and one more field.
+fn link_with(user: &CurrentUser, query: &ListQuery, name: &str, value: &str) -> String {
+    link("/history", &user.namespace, &[&query.history_fields()[..], &[(name, value)]].concat())
 }
 
 /// The approvals and the budget uses with their ids, newest first.

@@ -3,12 +3,8 @@
 use std::fmt::Display;
 
 use approval_api::names::{Action, OnBehalfOf, WorkspaceId};
-use approval_core::{
-    approval::{Approval, State, budget::BudgetUseEvent, period::Period},
-    error::Error,
-};
+use approval_core::approval::{Approval, State, period::Period};
 use approval_service::{
-    extension::BudgetUses,
     proto::links::{ON_BEHALF_OF, REQUESTER},
     rpc::read::ApprovalQuery,
 };
@@ -16,8 +12,17 @@ use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::choose_workspace::WorkspaceFields;
-use crate::form::Trimmed;
+use super::{choose_workspace::WorkspaceFields, result_filter::ResultFilter};
+use crate::{form::Trimmed, history_query::HistoryQuery};
+
+/// Why a form's filters cannot be applied, as a sentence to show above that form.
+pub(super) struct InvalidFilter(pub(super) String);
+
+impl InvalidFilter {
+    pub(super) fn reversed_days() -> Self {
+        Self("The last day is before the first day. Change one of them.".to_owned())
+    }
+}
 
 /// An empty filter matches everything.
 #[derive(Default, Deserialize)]
@@ -34,8 +39,13 @@ pub(crate) struct ListQuery {
     pub(super) until: Trimmed,
     /// The list starts below this id.
     before: Trimmed,
-    /// The state to list. Only the history and the export use it.
+    /// The value of a [`ResultFilter`]. Only the history uses this field and the next three.
     pub(super) state: Trimmed,
+    /// If it is set, the days apply only to the time of the request.
+    pub(super) requested: Trimmed,
+    /// See [`HistoryQuery`].
+    pub(super) topic: Trimmed,
+    pub(super) oldest: Trimmed,
     /// The requester's principal. Only the pending list uses it.
     requester: Trimmed,
     on_behalf_of: Trimmed,
@@ -46,16 +56,12 @@ impl ListQuery {
     pub(super) fn search(
         &self,
         states: Vec<State>,
-    ) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
+    ) -> Result<(ApprovalQuery, Option<Uuid>), InvalidFilter> {
         let person = optional("person", &self.person, OnBehalfOf::parse)?;
         let action = optional("action", &self.action, Action::parse)?;
         let workspace = optional("workspace", self.workspace.as_str(), WorkspaceId::parse)?;
-        let before = optional("before", &self.before, Uuid::try_parse)?;
-
-        let since = optional("since", &self.since, |day| midnight(day, 0).ok_or("is not a date"))?;
-        let until = optional("until", &self.until, |day| midnight(day, 1).ok_or("is not a date"))?;
-        let period =
-            Period::new(since, until).map_err(|why| Error::invalid("until", why.to_string()))?;
+        let before = optional("start of the list", &self.before, record_id)?;
+        let period = days(&self.since, &self.until)?;
 
         let search = ApprovalQuery {
             workspaces: workspace.into_iter().collect(),
@@ -69,24 +75,19 @@ impl ListQuery {
         Ok((search, before))
     }
 
-    /// The [search](Self::search) for the state that the query names. Without one, it selects
-    /// budget uses and the approvals in `default_states`.
-    pub(super) fn search_by_state(
-        &self,
-        default_states: &[State],
-    ) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
-        let (states, budget_uses) = match self.state.as_str() {
-            "" => (default_states.to_vec(), BudgetUses::Included),
-            BudgetUseEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
-            state => {
-                let state = state
-                    .parse::<State>()
-                    .map_err(|why| Error::invalid("state", why.to_string()))?;
-                (vec![state], BudgetUses::Excluded)
-            }
-        };
-        let (search, before) = self.search(states)?;
-        Ok((ApprovalQuery { budget_uses, ..search }, before))
+    pub(super) fn history(&self) -> Result<HistoryQuery, InvalidFilter> {
+        let result = ResultFilter::parse(&self.state)
+            .ok_or_else(|| InvalidFilter("Choose one of the results in the list.".to_owned()))?;
+        let (search, before) = self.search(Vec::new())?;
+        let search = ApprovalQuery { is_by_request_time: !self.requested.is_empty(), ..search };
+
+        Ok(HistoryQuery {
+            filters: result.apply(search),
+            words: self.words.to_string(),
+            topic: self.topic.to_string(),
+            before,
+            oldest: optional("end of the list", &self.oldest, record_id)?,
+        })
     }
 
     pub(super) fn matches_requester(&self, approval: &Approval) -> bool {
@@ -114,8 +115,12 @@ impl ListQuery {
 
     /// The non-empty fields that the history's links keep.
     pub(super) fn history_fields(&self) -> Vec<(&str, &str)> {
-        let mut fields = vec![("state", self.state.as_str())];
-        fields.extend(self.common_fields());
+        let mut fields = vec![("words", self.words.as_str()), ("state", self.state.as_str())];
+        fields.extend(self.common_fields().into_iter().filter(|(name, _)| *name != "workspace"));
+        fields.extend(self.workspace.link_fields());
+        fields.push(("requested", &self.requested));
+        fields.push(("topic", &self.topic));
+        fields.push(("oldest", &self.oldest));
         fields.retain(|(_, value)| !value.is_empty());
         fields
     }
@@ -141,16 +146,29 @@ impl ListQuery {
     }
 }
 
-/// Parses a field's value, unless it is empty.
-fn optional<'a, T, E: Display>(
-    field: &str,
+/// Parses a field's value, unless it is empty. `label` names the field in the error.
+pub(super) fn optional<'a, T, E: Display>(
+    label: &str,
     value: &'a str,
     parse: impl FnOnce(&'a str) -> Result<T, E>,
-) -> Result<Option<T>, Error> {
+) -> Result<Option<T>, InvalidFilter> {
     if value.is_empty() {
         return Ok(None);
     }
-    parse(value).map(Some).map_err(|why| Error::invalid(field, why.to_string()))
+    parse(value).map(Some).map_err(|why| InvalidFilter(format!("The {label} {why}.")))
+}
+
+fn record_id(text: &str) -> Result<Uuid, &'static str> {
+    Uuid::try_parse(text).map_err(|_| "must be the id of a request")
+}
+
+/// The period of some UTC days, including the first and the last. Either can be empty.
+pub(super) fn days(first: &str, last: &str) -> Result<Period, InvalidFilter> {
+    const NOT_A_DATE: &str = "must be a date such as 2026-10-01";
+
+    let since = optional("first day", first, |day| midnight(day, 0).ok_or(NOT_A_DATE))?;
+    let until = optional("last day", last, |day| midnight(day, 1).ok_or(NOT_A_DATE))?;
+    Period::new(since, until).map_err(|_| InvalidFilter::reversed_days())
 }
 
 /// The start of a day in UTC, or of a later one. `None` outside the years 1 to 9999.

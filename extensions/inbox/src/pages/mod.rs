@@ -17,6 +17,7 @@ pub(super) mod pending_list;
 pub(super) mod receipt_download;
 pub(super) mod refresh;
 pub(super) mod resubmit;
+mod result_filter;
 pub(super) mod review;
 pub(super) mod stop;
 

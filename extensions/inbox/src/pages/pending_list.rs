@@ -12,7 +12,11 @@ use axum::{
     response::Response,
 };
 
-use super::{choose_workspace, group, history::Filters, list_query::ListQuery};
+use super::{
+    choose_workspace, group,
+    history::Filters,
+    list_query::{InvalidFilter, ListQuery},
+};
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
@@ -27,13 +31,15 @@ use crate::{
     },
 };
 
-#[derive(Template)]
+#[derive(Default, Template)]
 #[template(path = "waiting.html", whitespace = "minimize")]
 struct PendingListPage {
     layout: Layout,
     /// The search terms.
     words: String,
     filters: Filters,
+    /// Why the filters cannot be applied.
+    problem: Option<String>,
     /// Whether any search or filter is active, so the list may be incomplete.
     is_filtered: bool,
     /// Whether there are filters other than search terms.
@@ -87,7 +93,10 @@ async fn render_page(
 ) -> Result<Response, Error> {
     let namespace = &user.namespace;
     let policy = user.caller.policy();
-    let (filter, before) = query.search(vec![ApprovalState::Pending])?;
+    let (filter, before) = match query.search(vec![ApprovalState::Pending]) {
+        Ok(search) => search,
+        Err(invalid) => return Ok(form_with_problem(user, query, invalid)),
+    };
     let other_namespaces = inbox.other_namespaces(user).await?;
 
     let found = inbox
@@ -140,6 +149,7 @@ async fn render_page(
         layout: user.layout(title, "/"),
         words: query.words.to_string(),
         filters,
+        problem: None,
         is_filtered,
         has_filters: fields.iter().any(|(name, _)| *name != "words"),
         current_url,
@@ -152,6 +162,20 @@ async fn render_page(
         changes,
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+fn form_with_problem(user: &CurrentUser, query: &ListQuery, invalid: InvalidFilter) -> Response {
+    let page = PendingListPage {
+        layout: user.layout("Inbox", "/"),
+        words: query.words.to_string(),
+        filters: Filters::new(query, user.caller.policy(), &[]),
+        problem: Some(invalid.0),
+        is_filtered: true,
+        has_filters: true,
+        current_url: link("/", &user.namespace, &query.pending_fields()),
+        ..PendingListPage::default()
+    };
+    render(StatusCode::BAD_REQUEST, &page)
 }
 
 /// Makes a group's link open only the requests that its row has counted.

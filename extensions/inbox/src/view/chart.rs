@@ -3,11 +3,10 @@
 //! All coordinates are percentages of the plot, from its top left corner. The SVG has no `viewBox`,
 //! so it fills any width while its labels keep their size.
 
-use approval_api::proto::v1alpha::{DayStats, Stats};
+use approval_api::proto::v1alpha::DayStats;
+use approval_core::approval::category::Category;
+use approval_display::stats::count;
 use jiff::civil::Date;
-
-/// The outcomes, from the bottom of a bar to its top. In lower case, they are CSS classes.
-pub(crate) const OUTCOMES: [&str; 5] = ["Approved", "Denied", "Expired", "Cancelled", "Pending"];
 
 /// Decisions take from seconds to days, so their axis is logarithmic.
 const TIME_TICKS: [(i64, &str); 9] = [
@@ -65,11 +64,6 @@ pub(crate) enum Shape {
     },
 }
 
-/// The counts of [`OUTCOMES`].
-pub(crate) fn outcomes(stats: &Stats) -> [i32; 5] {
-    [stats.approved, stats.denied, stats.expired, stats.cancelled, stats.pending]
-}
-
 /// `3 Dec`
 fn short_date(day: &DayStats) -> String {
     day.date.parse::<Date>().map(|date| date.strftime("%-d %b").to_string()).unwrap_or_default()
@@ -106,12 +100,13 @@ impl Chart {
         for (index, day) in days.iter().enumerate() {
             let x = centre(index, days) - width / 2.0;
             let mut y = 100.0;
-            let counts = OUTCOMES.into_iter().zip(outcomes(&day.stats.unwrap_or_default()));
-            for (outcome, count) in counts.filter(|(_, count)| *count > 0) {
+            let stats = day.stats.unwrap_or_default();
+            let counts = Category::OUTCOMES.map(|outcome| (outcome, count(&stats, outcome)));
+            for (outcome, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
                 let height = bar_height(count.into(), top);
                 y -= height;
                 let shape = Shape::Bar { x, y, width, height };
-                chart.marks.push(Mark { class: outcome.to_lowercase(), shape });
+                chart.marks.push(Mark { class: outcome.as_str().to_owned(), shape });
             }
         }
         chart
@@ -178,6 +173,7 @@ fn logarithmic_y(seconds: i64, top_seconds: i64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use approval_api::proto::v1alpha::Stats;
     use prost_types::Duration;
 
     use super::*;

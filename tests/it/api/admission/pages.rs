@@ -59,6 +59,8 @@ async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
         ("/review", None, Some(Read), 303),
         ("/history", None, Some(Read), 200),
         ("/history.csv", None, Some(Read), 200),
+        ("/history.json", None, Some(Read), 200),
+        ("/history.xlsx", None, Some(Read), 200),
         ("/insights", None, Some(Read), 200),
         ("/passkeys", None, Some(Read), 404),
         ("/changes", None, None, 200),

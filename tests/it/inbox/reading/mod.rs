@@ -86,6 +86,13 @@ impl<'a> Reader<'a> {
         (response.status(), response.text().await.unwrap())
     }
 
+    pub async fn download(&self, path: &str) -> Vec<u8> {
+        let request = self.client.get(self.site.url(path)).header(header::COOKIE, &self.session);
+        let response = request.send().await.unwrap();
+        assert_eq!(response.status(), StatusCode::OK, "{path}");
+        response.bytes().await.unwrap().into()
+    }
+
     pub async fn read(&self, path: &str) -> String {
         let (status, page) = self.send(self.client.get(self.site.url(path))).await;
         assert_eq!(status, StatusCode::OK, "{page}");

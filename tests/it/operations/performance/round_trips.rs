@@ -58,6 +58,8 @@ const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/history", "maria", "/history", 4),
     ("/history", "noor", "/history", 5),
     ("/history.csv", "maria", "/history.csv", 4),
+    ("/history.json", "maria", "/history.json", 7),
+    ("/history.xlsx", "maria", "/history.xlsx", 4),
     ("/insights", "maria", "/insights", 7),
     ("/passkeys", "maria", "/passkeys", 2),
     ("/stop", "maria", "/stop", 1),

@@ -10,6 +10,7 @@ use std::{
     sync::OnceLock,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -137,6 +138,18 @@ impl Browser {
         self.run(&format!("await page.getByRole('{role}', {{ name: {name} }}).first().click()"))
             .await;
         self.run("await page.waitForLoadState()").await;
+    }
+
+    /// Presses a button, and returns the file that the browser downloads.
+    pub async fn download(&mut self, button: &str) -> Vec<u8> {
+        let name = Value::from(button);
+        let script = format!(
+            "const started = page.waitForEvent('download');
+            await page.getByRole('button', {{ name: {name} }}).first().click();
+            const chunks = await (await (await started).createReadStream()).toArray();
+            return Buffer.concat(chunks).toString('base64')"
+        );
+        STANDARD.decode(self.run(&script).await.as_str().unwrap()).unwrap()
     }
 
     /// Opens the reasons for denying the page's request, and types one.

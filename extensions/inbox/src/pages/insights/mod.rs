@@ -2,37 +2,43 @@
 
 use std::sync::Arc;
 
-use approval_api::{
-    names::WorkspaceId,
-    proto::v1alpha::{DayStats, GetStatsResponse},
+use approval_api::names::WorkspaceId;
+use approval_core::{
+    approval::{
+        category::Category,
+        period::{Period, PeriodError},
+    },
+    error::Error,
 };
-use approval_core::{approval::period::Period, error::Error};
-use approval_display::stats::{self, ACTION_HEADINGS, duration, share};
+use approval_display::stats;
 use approval_policy::{frequent::Topic, title::Style};
-use approval_service::{
-    proto::{fields::FieldParser, links::link},
-    rpc::read::ApprovalQuery,
-};
+use approval_service::{proto::links::link, rpc::read::ApprovalQuery};
 use askama::Template;
 use axum::{
     extract::State,
     http::{Method, StatusCode},
     response::Response,
 };
-use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
+use jiff::{Timestamp, ToSpan, tz::Offset};
 use serde::Deserialize;
 
-use super::choose_workspace::{self, WorkspaceFields};
+use self::figures::{Figures, Table, Total};
+use super::{
+    choose_workspace::{self, WorkspaceFields},
+    list_query::{InvalidFilter, days, optional},
+};
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
     form::{Query, Trimmed},
     view::{
-        chart::{Chart, OUTCOMES, Shape, outcomes},
+        chart::{Chart, Shape},
         layout::{Layout, Problem, render},
         text::{self, Html},
     },
 };
+
+mod figures;
 
 /// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];
@@ -42,7 +48,7 @@ const SAMPLE_SIZE: usize = 500;
 
 const MAX_FREQUENT_ROWS: usize = 10;
 
-#[derive(Template)]
+#[derive(Default, Template)]
 #[template(path = "insights.html", whitespace = "minimize")]
 struct InsightsPage {
     layout: Layout,
@@ -50,39 +56,34 @@ struct InsightsPage {
     from: String,
     to: String,
     workspace: String,
-    workspace_label: Html,
+    workspace_label: Option<Html>,
+    /// Why the form cannot be applied.
+    problem: Option<String>,
     /// The days, the link, and whether it is the current period.
     presets: Vec<(i32, String, bool)>,
     period: String,
     warnings: Vec<String>,
-    /// Labels and figures.
-    totals: [(&'static str, String); 4],
+    totals: Vec<Total>,
     /// Actions and their hints.
     hints: Vec<(String, String)>,
     frequent: Vec<FrequentRow>,
     /// How many requests `frequent` is based on, if the period has more.
     sampled: Option<usize>,
-    actions: Table,
-    sections: [ChartSection; 2],
+    sections: Vec<ChartSection>,
+    /// The figures by action. Empty if the period has no records.
+    tables: Vec<Table>,
 }
 
 struct FrequentRow {
     title: Html,
-    requests: usize,
-    approved: usize,
-}
-
-/// The first cell of a row is its heading.
-struct Table {
-    label: &'static str,
-    headings: Vec<&'static str>,
-    rows: Vec<Vec<String>>,
+    requests: Html,
+    approved: Html,
 }
 
 struct ChartSection {
     title: &'static str,
     /// The CSS class and the name of each series.
-    legend: Vec<(String, &'static str)>,
+    legend: Vec<(&'static str, &'static str)>,
     chart: Chart,
     table: Table,
 }
@@ -95,6 +96,22 @@ pub(crate) struct InsightsQuery {
     to: Trimmed,
     #[serde(flatten)]
     workspace: WorkspaceFields,
+}
+
+impl InsightsQuery {
+    fn parse(&self, now: Timestamp) -> Result<(Option<WorkspaceId>, Period), InvalidFilter> {
+        let root = optional("workspace", self.workspace.as_str(), WorkspaceId::parse)?;
+        let Period { since, until } = days(&self.from, &self.to)?;
+        match approval_core::stats::period(since, until, now) {
+            Ok(range) => Ok((root, Period { since: Some(range.start), until: Some(range.end) })),
+            Err(PeriodError::TooLong { max_days }) => {
+                Err(InvalidFilter(format!("Choose a period of at most {max_days} days.")))
+            }
+            Err(PeriodError::EndTooEarly | PeriodError::StartTooLate) => {
+                Err(InvalidFilter::reversed_days())
+            }
+        }
+    }
 }
 
 pub(crate) async fn page(
@@ -118,64 +135,77 @@ async fn render_page(
     query: &InsightsQuery,
 ) -> Result<Response, Error> {
     let workspace = query.workspace.as_str();
-    let since = midnight("from", &query.from, 0)?;
-    let until = midnight("to", &query.to, 1)?;
-    let (root, period) = FieldParser::run(|fields| {
-        let workspace = fields.optional("workspace", workspace, |id| WorkspaceId::parse(id));
-        workspace.zip(fields.period_from(since, until, Some))
-    })?;
+    let (root, period) = match query.parse(user.now) {
+        Ok(parsed) => parsed,
+        Err(invalid) => return Ok(form_with_problem(user, query, invalid)),
+    };
 
     let stats = inbox
         .service
         .stats_of(&user.caller, &user.namespace, root.as_slice(), true, period)
         .await?;
+    let figures =
+        Figures { stats: &stats, namespace: &user.namespace, workspace: &query.workspace };
 
-    let start = stats.start_time.and_then(|time| Timestamp::from_second(time.seconds).ok());
+    let start = stats.start_time.and_then(|time| Timestamp::new(time.seconds, time.nanos).ok());
     let search = ApprovalQuery {
         workspaces: root.into_iter().collect(),
         include_descendants: true,
         period: Period { since: start, ..period },
+        is_by_request_time: true,
         ..ApprovalQuery::default()
     };
-    let (frequent, sampled) = frequent(inbox, user, search).await?;
+    let (frequent, sampled) = frequent(inbox, user, search, &figures).await?;
 
     let names = inbox.service.workspace_names(&user.caller, &user.namespace, &[workspace]).await?;
 
-    let from = stats.days.first().map(|day| day.date.clone()).unwrap_or_default();
-    let to = stats.days.last().map(|day| day.date.clone()).unwrap_or_default();
-    let presets = presets(user, workspace, &from, &to);
-
-    let total = stats.total.unwrap_or_default();
     let hints = stats
         .actions
         .iter()
         .flat_map(|action| action.hints.iter().map(|hint| (action.action.clone(), hint.clone())));
     let page = InsightsPage {
         layout: user.layout("Insights", "/insights"),
-        from,
-        to,
+        from: figures.first_day().to_owned(),
+        to: figures.last_day().to_owned(),
         workspace: workspace.to_owned(),
-        workspace_label: text::sentence(&text::workspace(workspace, names.get(workspace))),
-        presets,
+        workspace_label: match workspace {
+            "" => None,
+            id => Some(text::sentence(&text::workspace(id, names.get(id)))),
+        },
+        problem: None,
+        presets: presets(user, workspace, figures.first_day(), figures.last_day()),
         period: stats::period(&stats),
         warnings: stats::warnings(&stats),
-        totals: [
-            ("Requests", total.requests.to_string()),
-            ("Approved", share(total.approved, stats::settled(&total))),
-            ("Median decision time", duration(total.decision_median)),
-            ("Allowed by budgets", total.budget_uses.to_string()),
-        ],
+        totals: figures.totals(),
         hints: hints.collect(),
         frequent,
         sampled,
-        actions: Table {
-            label: "Figures for each action",
-            headings: ACTION_HEADINGS.into(),
-            rows: stats.actions.iter().map(|action| stats::action_cells(action).into()).collect(),
+        sections: vec![requests(&figures), decision_times(&figures)],
+        tables: if stats.actions.is_empty() {
+            Vec::new()
+        } else {
+            vec![figures.outcomes_by_action(), figures.uses_by_action()]
         },
-        sections: [requests(&stats), decision_times(&stats)],
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+fn form_with_problem(
+    user: &CurrentUser,
+    query: &InsightsQuery,
+    invalid: InvalidFilter,
+) -> Response {
+    let workspace = query.workspace.as_str();
+    let page = InsightsPage {
+        layout: user.layout("Insights", "/insights"),
+        from: query.from.to_string(),
+        to: query.to.to_string(),
+        workspace: workspace.to_owned(),
+        problem: Some(invalid.0),
+        presets: presets(user, workspace, "", ""),
+        ..InsightsPage::default()
+    };
+    render(StatusCode::BAD_REQUEST, &page)
 }
 
 /// The links to the preset periods. `from` and `to` are the days that the page shows.
@@ -196,6 +226,7 @@ async fn frequent(
     inbox: &Inbox,
     user: &CurrentUser,
     search: ApprovalQuery,
+    figures: &Figures<'_>,
 ) -> Result<(Vec<FrequentRow>, Option<usize>), Error> {
     let found = inbox.find(user, search, None, SAMPLE_SIZE).await?;
     let policy = user.caller.policy();
@@ -205,6 +236,12 @@ async fn frequent(
     let names = inbox.service.workspace_names(&user.caller, &user.namespace, &ids).await?;
 
     let (repeated, counted) = policy.frequent_requests(&approvals);
+    let is_sample = found.rest.is_some() || counted < found.approvals.len();
+    let oldest = match approvals[..counted].last() {
+        Some(oldest) if is_sample || figures.stats.truncated => oldest.id().to_string(),
+        Some(_) | None => String::new(),
+    };
+
     let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {
         let title = match one.topic {
             Topic::ShellRule { id, message } => format!("{message} ({id})"),
@@ -213,62 +250,35 @@ async fn frequent(
                 policy.describe(operation).title(name, Style { name: text::name, command: None })
             }
         };
+        let filters = [
+            ("since", figures.first_day()),
+            ("until", figures.last_day()),
+            ("topic", &one.key),
+            ("oldest", &oldest),
+        ];
         FrequentRow {
             title: text::sentence(&title),
-            requests: one.requests,
-            approved: one.approved,
+            requests: figures.link(one.requests, Category::Requests, &filters),
+            approved: figures.link(one.approved, Category::Approved, &filters),
         }
     });
-
-    let is_sample = found.rest.is_some() || counted < found.approvals.len();
     Ok((rows.collect(), is_sample.then_some(counted)))
 }
 
-/// The start of the UTC day that is `days_later` than the date in a field.
-fn midnight(field: &str, text: &str, days_later: i32) -> Result<Option<Timestamp>, Error> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    let date = text.parse::<Date>().and_then(|date| date.checked_add(days_later.days()));
-    let time = date.and_then(|date| Offset::UTC.to_timestamp(date.into()));
-    let time = time.map_err(|_| Error::invalid(field, "must be a date such as 2026-10-01"))?;
-    Ok(Some(time))
-}
-
-fn requests(stats: &GetStatsResponse) -> ChartSection {
+fn requests(figures: &Figures<'_>) -> ChartSection {
     ChartSection {
         title: "Requests per day",
-        legend: OUTCOMES.map(|name| (name.to_lowercase(), name)).into(),
-        chart: Chart::requests(&stats.days),
-        table: Table {
-            label: "Figures of requests per day",
-            headings: ["Day", "Requests"].into_iter().chain(OUTCOMES).collect(),
-            rows: stats.days.iter().map(requests_row).collect(),
-        },
+        legend: Category::OUTCOMES.map(|outcome| (outcome.as_str(), stats::label(outcome))).into(),
+        chart: Chart::requests(&figures.stats.days),
+        table: figures.outcomes_by_day(),
     }
 }
 
-fn decision_times(stats: &GetStatsResponse) -> ChartSection {
+fn decision_times(figures: &Figures<'_>) -> ChartSection {
     ChartSection {
         title: "Time to a decision",
-        legend: vec![("median".to_owned(), "Median"), ("p90".to_owned(), "90th percentile")],
-        chart: Chart::decision_times(&stats.days),
-        table: Table {
-            label: "Figures of the time to a decision",
-            headings: vec!["Day", "Decided", "Median", "90th percentile"],
-            rows: stats.days.iter().map(decision_times_row).collect(),
-        },
+        legend: vec![("median", "Median"), ("p90", "90th percentile")],
+        chart: Chart::decision_times(&figures.stats.days),
+        table: figures.decision_times_by_day(),
     }
-}
-
-fn requests_row(day: &DayStats) -> Vec<String> {
-    let stats = day.stats.unwrap_or_default();
-    let counts = [stats.requests].into_iter().chain(outcomes(&stats));
-    [day.date.clone()].into_iter().chain(counts.map(|count| count.to_string())).collect()
-}
-
-fn decision_times_row(day: &DayStats) -> Vec<String> {
-    let stats = day.stats.unwrap_or_default();
-    let decided = (stats.approved + stats.denied).to_string();
-    vec![day.date.clone(), decided, duration(stats.decision_median), duration(stats.decision_p90)]
 }
