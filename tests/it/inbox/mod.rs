@@ -1,5 +1,6 @@
 //! The inbox page, in a real browser, with people who log in at a real provider.
 
+mod agreement;
 mod assets;
 mod attacks;
 mod changed_requests;
