@@ -26,10 +26,14 @@ pub enum SendError {
     Gone,
     /// The receiver rejects this message (400, 403, 413, 422). Holds the reason, without secrets.
     Refused(String),
+    /// The receiver rejects our login (401, SMTP's 535), whatever the message. Holds the reason,
+    /// without secrets.
+    Unauthorized(String),
     /// The receiver may accept the message later, but not before the delay that it asked for.
     Retryable {
         /// The reason, without secrets.
         why: String,
+        /// `None` if the failure is unexplained, and so may be due to the message's content.
         delay: Option<Duration>,
     },
 }
@@ -39,15 +43,22 @@ impl SendError {
         Self::Retryable { why: why.to_string(), delay: None }
     }
 
-    /// Whether the receiver might accept a different message now. `elapsed` is the duration of the
-    /// attempt. A timeout does not count, because the receiver may have recovered during it.
+    /// A rate limit, or another temporary failure that no other message would avoid. It gets the
+    /// ordinary backoff.
+    pub(super) fn busy(why: impl fmt::Display) -> Self {
+        Self::Retryable { why: why.to_string(), delay: Some(Duration::ZERO) }
+    }
+
+    /// Whether the receiver might accept a different message now. `earlier_failures` is
+    /// [`Backoff::unexplained_failures`], and `elapsed` is the duration of the attempt. A timeout
+    /// does not count, because the receiver may have recovered during it.
     pub(super) fn may_be_due_to_content(&self, earlier_failures: usize, elapsed: Duration) -> bool {
         match self {
             Self::Refused(_) => true,
             Self::Retryable { delay: None, .. } => {
                 earlier_failures >= FAILURES_UNTIL_FALLBACK && elapsed < SEND_TIMEOUT
             }
-            Self::Retryable { delay: Some(_), .. } | Self::Gone => false,
+            Self::Retryable { delay: Some(_), .. } | Self::Unauthorized(_) | Self::Gone => false,
         }
     }
 }
@@ -56,7 +67,9 @@ impl fmt::Display for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Gone => f.write_str("the receiver has unsubscribed (410 Gone)"),
-            Self::Refused(why) | Self::Retryable { why, .. } => f.write_str(why),
+            Self::Refused(why) | Self::Unauthorized(why) | Self::Retryable { why, .. } => {
+                f.write_str(why)
+            }
         }
     }
 }
@@ -147,7 +160,12 @@ pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
     }
     let delay = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
     let delay = delay.and_then(|value| retry_after(value, Timestamp::now()));
-    Err(SendError::Retryable { why, delay })
+    Err(match (status, delay) {
+        (StatusCode::UNAUTHORIZED, None) => SendError::Unauthorized(why),
+        // ntfy sends no `Retry-After`.
+        (StatusCode::TOO_MANY_REQUESTS, None) => SendError::busy(why),
+        _ => SendError::Retryable { why, delay },
+    })
 }
 
 /// An error with its causes, which say more than "error sending request".
@@ -168,6 +186,8 @@ fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     pub(super) failures: usize,
+    /// The failures that the receiver has not put down to a rate limit or to our login.
+    pub(super) unexplained_failures: usize,
 }
 
 impl Backoff {
@@ -182,10 +202,14 @@ impl Backoff {
             .without_max_times();
         let usual = delays.build().nth(self.failures).unwrap_or(MAX_RETRY_DELAY);
         self.failures += 1;
+        if matches!(failure, SendError::Refused(_) | SendError::Retryable { delay: None, .. }) {
+            self.unexplained_failures += 1;
+        }
+
         let asked = match failure {
             // Pause until another server takes over or an operator requests a replay.
             SendError::Gone => return Duration::MAX,
-            SendError::Refused(_) => Duration::ZERO,
+            SendError::Refused(_) | SendError::Unauthorized(_) => Duration::ZERO,
             SendError::Retryable { delay, .. } => delay.unwrap_or_default().min(MAX_RETRY_WAIT),
         };
         usual.max(asked)
@@ -215,13 +239,13 @@ mod tests {
         let mut backoff = Backoff::default();
         let failure = SendError::retryable("500");
         for _ in 0..FAILURES_UNTIL_FALLBACK {
-            assert!(!failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
+            assert!(!failure.may_be_due_to_content(backoff.unexplained_failures, Duration::ZERO));
             backoff.next_delay(&failure, MIN_RETRY_DELAY);
         }
-        assert!(failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
-        assert!(!failure.may_be_due_to_content(backoff.failures, SEND_TIMEOUT));
+        assert!(failure.may_be_due_to_content(backoff.unexplained_failures, Duration::ZERO));
+        assert!(!failure.may_be_due_to_content(backoff.unexplained_failures, SEND_TIMEOUT));
         let limited = SendError::Retryable { why: "429".to_owned(), delay: Some(MIN_RETRY_DELAY) };
-        assert!(!limited.may_be_due_to_content(backoff.failures, Duration::ZERO));
+        assert!(!limited.may_be_due_to_content(backoff.unexplained_failures, Duration::ZERO));
     }
 
     #[test]

@@ -36,6 +36,9 @@ const STYLE: Style = Style {
     is_within_limit: |text| text.len() <= 20_000,
 };
 
+/// The replies that say that a login is missing, wrong, too weak or expired (RFC 4954 section 6).
+const LOGIN_CODES: [u16; 5] = [432, 530, 534, 535, 538];
+
 /// The recipients and their SMTP server.
 pub(crate) struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
@@ -55,6 +58,8 @@ impl From<Failure> for SendError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::TimedOut => Self::retryable("the mail server did not respond"),
+            Failure::Smtp(error) if is_about_login(&error) => Self::Unauthorized(error.to_string()),
+            Failure::Smtp(error) if is_server_busy(&error) => Self::busy(error),
             Failure::Smtp(error) if error.is_permanent() => Self::Refused(error.to_string()),
             Failure::Smtp(error) => Self::retryable(error),
         }
@@ -191,10 +196,23 @@ impl Mailer {
 }
 
 /// Whether the server has refused a command, and may accept it for another recipient. Servers use
-/// many codes for one mailbox, including 451 and 454. Only 421 always concerns the whole session
-/// (RFC 5321 section 3.8).
+/// many codes for one mailbox, including 451 and 454.
 fn is_refusal(error: &smtp::Error) -> bool {
-    error.status().is_some_and(|code| u16::from(code) != 421)
+    error.status().is_some() && !is_about_login(error) && !is_server_busy(error)
+}
+
+fn is_about_login(error: &smtp::Error) -> bool {
+    error.status().is_some_and(|code| LOGIN_CODES.contains(&code.into()))
+}
+
+/// Whether the server ends the session (RFC 5321 section 3.8), or cannot check logins now (RFC 4954
+/// section 6).
+fn is_server_busy(error: &smtp::Error) -> bool {
+    match error.status().map(u16::from) {
+        Some(421) => true,
+        Some(454) => error.to_string().contains("4.7.0"),
+        Some(_) | None => false,
+    }
 }
 
 impl fmt::Debug for Mailer {
@@ -205,7 +223,64 @@ impl fmt::Debug for Mailer {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    };
+
+    use tokio::{
+        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+        net::TcpListener,
+    };
+
     use super::*;
+
+    /// A mail server that answers every login with `reply`. Returns its URL, and its count of them.
+    async fn refusing_logins(reply: &'static str) -> (String, Arc<AtomicUsize>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("smtp://authority:old@{}", listener.local_addr().unwrap());
+        let logins = Arc::new(AtomicUsize::new(0));
+        let counted = logins.clone();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let (input, mut output) = socket.into_split();
+                let mut lines = BufReader::new(input).lines();
+                output.write_all(b"220 ready\r\n").await.unwrap();
+                while let Ok(Some(line)) = lines.next_line().await {
+                    let answer = match &line[..4] {
+                        "EHLO" => "250-mail\r\n250 AUTH PLAIN",
+                        "AUTH" => {
+                            counted.fetch_add(1, Ordering::SeqCst);
+                            reply
+                        }
+                        _ => "221 bye",
+                    };
+                    let _ = output.write_all(format!("{answer}\r\n").as_bytes()).await;
+                }
+            }
+        });
+        (url, logins)
+    }
+
+    #[tokio::test]
+    async fn refused_login_is_blamed_on_neither_a_recipient_nor_the_text() {
+        for reply in [
+            "535 5.7.8 Authentication credentials invalid",
+            "534 5.7.9 Authentication mechanism is too weak",
+            "530 5.7.0 Authentication required",
+            "454 4.7.0 Temporary authentication failure",
+        ] {
+            let (url, logins) = refusing_logins(reply).await;
+            let person: Mailbox = "alice@example.com".parse().unwrap();
+            let mailer = Mailer::new("mail", &url, person.clone(), vec![person; 5], false).unwrap();
+
+            let failure = mailer.send(&Message::test("mail")).await.unwrap_err();
+
+            assert_eq!(logins.load(Ordering::SeqCst), 1, "{reply}");
+            assert!(!failure.may_be_due_to_content(usize::MAX, Duration::ZERO), "{reply}");
+            assert!(failure.to_string().contains(&reply[4..]), "{failure}");
+        }
+    }
 
     #[test]
     fn plaintext_has_to_be_allowed() {
@@ -217,7 +292,7 @@ mod tests {
 
     #[tokio::test]
     async fn unresponsive_mail_server_times_out() {
-        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("smtp://{}", silent.local_addr().unwrap());
         let person: Mailbox = "alice@example.com".parse().unwrap();
         let mailer = Mailer::new("mail", &url, person.clone(), vec![person], false).unwrap();

@@ -234,7 +234,9 @@ impl EndpointWorker {
 
     pub(super) fn record_outage(&self, failure: &SendError, why: &str) {
         match failure {
-            SendError::Gone | SendError::Refused(_) => self.outage.record_refusal(why),
+            SendError::Gone | SendError::Refused(_) | SendError::Unauthorized(_) => {
+                self.outage.record_refusal(why)
+            }
             SendError::Retryable { .. } => self.outage.record_failure(why),
         }
     }

@@ -67,7 +67,8 @@ impl Turn {
     pub(super) fn retry(&self, first_retry: Duration, now: Instant) -> Option<Retry> {
         let TurnEnd::Failed(failure) = &self.end else { return None };
         let earlier = if self.has_delivered { 0 } else { self.backlog.failures };
-        let delay = Backoff { failures: earlier as usize }.next_delay(failure, first_retry);
+        let mut backoff = Backoff { failures: earlier as usize, ..Backoff::default() };
+        let delay = backoff.next_delay(failure, first_retry);
         Some(Retry {
             failures: earlier + 1,
             due: now + delay.min(MAX_RETRY_WAIT),

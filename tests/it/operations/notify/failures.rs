@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use approval_client::proto::StopRequest;
+use approval_notify::Delays;
 use axum::http::{StatusCode, header};
 
 use super::{INBOX, Receiver};
@@ -10,7 +11,7 @@ use crate::{
     fixture::Fixture,
     harness::request,
     metrics::get,
-    notify::{Endpoint, until_followed},
+    notify::{Endpoint, SHORT_DELAYS, until_followed},
     server::ServerBuilder,
 };
 
@@ -72,6 +73,32 @@ async fn long_reason_is_truncated_for_ntfy() {
     assert_eq!(message.status, StatusCode::OK);
     let text = message.json()["message"].as_str().unwrap().to_owned();
     assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
+}
+
+#[tokio::test]
+async fn rate_limit_or_refused_token_never_changes_the_message() {
+    for status in [StatusCode::TOO_MANY_REQUESTS, StatusCode::UNAUTHORIZED] {
+        let mut phone = Receiver::new().await;
+        // The last failure is unexplained, but it is the first of its kind.
+        let failures = [vec![status; 7], vec![StatusCode::BAD_GATEWAY]].concat();
+        for failure in &failures {
+            phone.answers_once(*failure, (header::SERVER, "ntfy"));
+        }
+        let url = format!("http://{}/on-call", phone.address);
+        let endpoint = Endpoint::new("phone", "ntfy", &url, "");
+        let delays = Delays { first_retry: Duration::from_millis(1), ..SHORT_DELAYS };
+        let Fixture { database, backend, .. } =
+            Fixture::start_with(|server| server.notify(&endpoint.config, delays)).await;
+        until_followed(&database, "phone").await;
+
+        backend.require("w1", "delete_workspace").await;
+
+        for expected in failures.into_iter().chain([StatusCode::OK]) {
+            let attempt = phone.next().await;
+            assert_eq!(attempt.status, expected);
+            assert_eq!(attempt.json()["title"], "Approval needed: Delete workspace w1", "{status}");
+        }
+    }
 }
 
 /// The receiver refuses the words, then everything.

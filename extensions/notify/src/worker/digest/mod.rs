@@ -306,7 +306,7 @@ impl EndpointWorker {
         channel: &Channel,
         message: &Message,
     ) -> Result<(), Duration> {
-        let earlier_failures = backoff.failures;
+        let earlier_failures = backoff.unexplained_failures;
         let sending = async {
             let start = Instant::now();
             let Err(mut failure) = channel.send(message).await else { return Ok(()) };
