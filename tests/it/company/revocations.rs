@@ -73,7 +73,7 @@ async fn approvers_learn_who_revoked_lifted_or_settled_but_the_agent_does_not() 
     }
     let export = terminal.runs(&["list", "-o", "csv"]).await.out;
     assert_eq!(export.matches(&DANA.address()).count(), 3, "{export}");
-    while !chat.next().await.json().to_string().contains("`dana[.]okafor@") {}
+    while !chat.next().await.json().to_string().contains("`dana.okafor@") {}
     let events = watch::events(agent, watch::from(WatchStart::Oldest), 11).await;
     let seen = format!("{events:?}");
     assert!(seen.contains("I checked") && !seen.contains(DANA.name), "{seen}");
@@ -98,7 +98,7 @@ async fn approvers_learn_who_stopped_but_the_agent_does_not() {
     }
     let row = jonas.runs(&["list"]).await.out;
     assert!(row.contains("stopped") && !row.contains(&DANA.subject()), "{row}");
-    while !chat.next().await.json().to_string().contains("By: `dana[.]okafor@") {}
+    while !chat.next().await.json().to_string().contains("By: `dana.okafor@") {}
 
     let status =
         Person::of("ops-agent", company.server.address).runs(&["status", "-o", "json"]).await;
@@ -110,5 +110,5 @@ async fn approvers_learn_who_stopped_but_the_agent_does_not() {
     assert!(!seen.contains(DANA.name), "{seen}");
 
     company.caller(JONAS).await.resume(&stop).await.unwrap();
-    while !chat.next().await.json().to_string().contains("By: `jonas[.]weber@") {}
+    while !chat.next().await.json().to_string().contains("By: `jonas.weber@") {}
 }

@@ -19,7 +19,7 @@ use prometheus::IntCounter;
 use tokio::time::timeout;
 
 use super::{
-    escape::escape_and_truncate,
+    escape::escape_plain_text,
     message::{Message, Section, Style},
 };
 use crate::delivery::{SEND_TIMEOUT, SendError, parse_url};
@@ -31,7 +31,7 @@ const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 const STYLE: Style = Style {
     // A mail may be read days later.
     expiry: |approval, _| approval_display::deadline(approval),
-    escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
+    escape: escape_plain_text,
     link: |url| Some(url.to_owned()),
     is_within_limit: |text| text.len() <= 20_000,
 };

@@ -8,9 +8,12 @@ use approval_api::escape::{is_misleading, prose};
 /// Marks a truncated string.
 const ELLIPSIS: char = '…';
 
-/// Puts a string on one line and escapes invisible characters. Anything that mail clients and
-/// phones would turn into a link is defanged, as in `evil[.]example`. So is `=?`, which starts an
-/// encoded word (RFC 2047): mail clients and ntfy would decode it after all our escaping.
+/// Puts a string on one line and escapes invisible characters. URLs are defanged, as in
+/// `https[:]//evil[.]example`. So is `=?`, which starts an encoded word (RFC 2047): mail clients
+/// and ntfy would decode it after all our escaping.
+///
+/// Domain names and addresses stay as they are. A format whose readers would turn them into links
+/// needs [`escape_plain_text`] too.
 pub(super) fn escape(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<&str>>().join(" ").replace("=?", "[=]?");
     let mut escaped = String::with_capacity(line.len());
@@ -18,7 +21,17 @@ pub(super) fn escape(text: &str) -> String {
         // Names were escaped before, so backslashes stay.
         if is_misleading(c) { escaped.extend(c.escape_unicode()) } else { escaped.push(c) }
     }
-    let words = escaped.split(' ').map(|word| {
+    defang(&escaped, |word| word.contains("://"))
+}
+
+/// Defangs anything that mail clients and phones would turn into a link, as in `evil[.]example`,
+/// and truncates the result to `max_bytes` bytes.
+pub(super) fn escape_plain_text(text: &str, max_bytes: usize) -> String {
+    escape_and_truncate(&defang(text, has_host), max_bytes, |_| None)
+}
+
+fn defang(line: &str, is_link: fn(&str) -> bool) -> String {
+    let words = line.split(' ').map(|word| {
         if is_link(word) {
             Cow::Owned(word.replace("://", "[:]//").replace(DOTS, "[.]"))
         } else {
@@ -49,9 +62,8 @@ pub(super) fn escape_lines(text: &str) -> String {
 /// The full stops that domain names can have (UTS #46, section 4).
 const DOTS: [char; 4] = ['.', '\u{3002}', '\u{ff0e}', '\u{ff61}'];
 
-/// Whether a client could treat a word as a link: a URL, a domain name, an IP address or an e-mail
-/// address.
-fn is_link(word: &str) -> bool {
+/// Whether a word has a domain name, an IP address or an e-mail address.
+fn has_host(word: &str) -> bool {
     let parts: Vec<&str> = word.split(DOTS).collect();
     let joined: Vec<&str> = parts
         .windows(2)
@@ -63,7 +75,7 @@ fn is_link(word: &str) -> bool {
     // The last label of a domain name has at least two letters. An IP address has four numbers.
     let is_domain =
         joined.iter().any(|part| part.chars().take_while(|c| c.is_alphabetic()).count() >= 2);
-    word.contains("://") || is_domain || joined.len() >= 3
+    is_domain || joined.len() >= 3
 }
 
 /// Escapes some characters of a string, and truncates the result to `max_bytes` bytes.
@@ -112,13 +124,13 @@ mod tests {
             ("a\u{202e}b\u{200b}", "a\\u{202e}b\\u{200b}"),
             ("evil.\u{2060}example", "evil.\\u{2060}example"),
         ] {
-            assert_eq!(escape(text), shown);
+            assert_eq!(escape_plain_text(&escape(text), 400), shown);
         }
     }
 
     #[test]
     fn a_reason_keeps_its_lines() {
-        assert_eq!(escape_lines("why:\n  - evil.example\n"), "why:\n  - evil[.]example");
+        assert_eq!(escape_lines("why:\n  - ftp://a\n"), "why:\n  - ftp[:]//a");
         assert_eq!(escape_lines(&"a\n".repeat(20)).lines().count(), MAX_LINES + 1);
     }
 

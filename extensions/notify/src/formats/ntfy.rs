@@ -8,7 +8,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    escape::escape_and_truncate,
+    escape::escape_plain_text,
     message::{Message, Style},
 };
 use crate::delivery::{self, ReceiverUrl, SendError};
@@ -22,7 +22,7 @@ const MAX_PRIORITY: u8 = 5;
 /// The link is in a button.
 const STYLE: Style = Style {
     expiry: approval_display::time_left,
-    escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
+    escape: escape_plain_text,
     link: |_| None,
     is_within_limit: |text| text.len() < MAX_MESSAGE_BYTES,
 };

@@ -12,14 +12,22 @@ use crate::delivery::{self, ReceiverUrl, SendError};
 /// The maximum number of characters in the text of a section.
 const MAX_SECTION_CHARS: usize = 3_000;
 
-/// Requester input is shown as code, in which neither Slack nor Mattermost parses mentions, links
-/// or formatting.
+/// For the block. Requester input is shown as code, in which Slack parses no formatting. It finds
+/// no links or mentions there either, because the block is `verbatim`.
 const STYLE: Style = Style {
     expiry: approval_display::time_left,
     escape: |text, max_bytes| format!("`{}`", escape_and_truncate(text, max_bytes, escape)),
     link: |url| Some(format!("<{url}|Open>")),
     // Leave room for the subject.
     is_within_limit: |text| text.len() <= MAX_SECTION_CHARS - 500,
+};
+
+/// For `text`, which Mattermost reads as Markdown. Its code spans have no mentions or links.
+const MARKDOWN_STYLE: Style = Style {
+    escape: |text, max_bytes| {
+        format!("`{}`", escape_and_truncate(text, max_bytes, escape_for_markdown))
+    },
+    ..STYLE
 };
 
 /// Escapes the three characters that Slack reserves, and the one that ends a code span. A
@@ -34,16 +42,36 @@ fn escape(c: char) -> Option<&'static str> {
     }
 }
 
+/// Markdown shows an entity in code as it is written. But Mattermost rewrites `<!channel>` and
+/// `<url|text>` before it looks for code, and Slack reads them too, so brackets become fullwidth.
+fn escape_for_markdown(c: char) -> Option<&'static str> {
+    match c {
+        '<' => Some("\u{ff1c}"),
+        '>' => Some("\u{ff1e}"),
+        '`' => Some("\u{ff40}"),
+        _ => None,
+    }
+}
+
 pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
     delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
 }
 
 /// Slack shows the block and uses the text for the notification. Mattermost shows the text.
 fn body(message: &Message, now: Timestamp) -> serde_json::Value {
-    let subject = STYLE.line(&message.subject);
+    let section = json!({"type": "mrkdwn", "text": text(message, now, &STYLE), "verbatim": true});
+    json!({
+        "text": text(message, now, &MARKDOWN_STYLE),
+        "blocks": [{"type": "section", "text": section}],
+        // Slack could find a requester's domain name in the text, and show a preview.
+        "unfurl_links": false,
+        "unfurl_media": false,
+    })
+}
+
+fn text(message: &Message, now: Timestamp, style: &Style) -> String {
+    let subject = style.line(&message.subject);
     // A chat has no priorities. A mention notifies all members of the channel.
     let alarm = if message.is_severe { "<!channel> :rotating_light: " } else { "" };
-    let text = format!("{alarm}{subject}\n{}", message.text(now, &STYLE));
-    let section = json!({"type": "mrkdwn", "text": text.trim_end(), "verbatim": true});
-    json!({"text": text.trim_end(), "blocks": [{"type": "section", "text": section}]})
+    format!("{alarm}{subject}\n{}", message.text(now, style)).trim_end().to_owned()
 }

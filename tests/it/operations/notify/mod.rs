@@ -9,6 +9,7 @@ mod commands;
 mod failures;
 mod load;
 mod mail;
+mod names;
 mod ntfy;
 mod people;
 mod postfix;

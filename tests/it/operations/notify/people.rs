@@ -58,7 +58,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let id = backend.require_pending(asked).await.id;
 
     let message = team.next().await.json();
-    let text = message["text"].as_str().unwrap();
+    let text = message["blocks"][0]["text"]["text"].as_str().unwrap();
     assert_snapshot!("slack_request", text);
     assert!(text.contains(&format!("/approvals/{id}|")), "{text}");
     assert!(!text.contains("<!channel>") && !text.contains("http://evil"), "{text}");

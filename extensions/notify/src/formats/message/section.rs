@@ -260,8 +260,10 @@ impl Section {
         details.extend([common_notices, shared_notices.as_slice(), other_details].concat());
         if public_url.is_none() {
             let Approval { namespace, action, .. } = &first.approval;
-            let command =
-                display::suggested_command(namespace, &format!("pending --action {action}"));
+            // A name with a dot could be defanged, and the command would then fail.
+            let filter =
+                if action.contains('.') { String::new() } else { format!(" --action {action}") };
+            let command = display::suggested_command(namespace, &format!("pending{filter}"));
             details.push(("More", command));
         }
 
