@@ -78,7 +78,7 @@ pub(super) struct DevArgs {
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
     /// Add the sections in this file to the configuration, such as an issuer of JWTs. Its paths are
-    /// relative to the data directory.
+    /// relative to the data directory. With `[inbox]`, that page replaces the usual one.
     #[arg(long, value_name = "FILE")]
     extra_config: Option<PathBuf>,
 }
@@ -128,6 +128,9 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     };
     write_installation(&dir, &arguments)?;
     let config = write_config(&dir, &settings, arguments.extra_config.as_deref())?;
+    if config.inbox.is_some() && arguments.public_url.is_none() && arguments.inbox.is_some() {
+        bail!("--inbox conflicts with [inbox] in --extra-config; set inbox.listen there instead");
+    }
 
     let data_dir = dir.join(DATA_DIR);
     let database = tokio::select! {
@@ -143,7 +146,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         format!("cannot use {}; to start without its data, pass another --data-dir", dir.display())
     })?;
 
-    let (inbox, link) = match &arguments.public_url {
+    let (inbox, link) = match &config.inbox {
         Some(_) => None,
         None => {
             let listener = bind_inbox(arguments.inbox).await?;
@@ -159,10 +162,17 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             println!("inbox {link}\n");
             println!("Open the link to decide as {FIRST_APPROVER}. It works once, within an hour.");
         }
-        if let Some(url) = &arguments.public_url {
-            println!("inbox {}, through your tunnel to http://{tunnel_target}\n", url.join("/"));
-            let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
-            print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
+        if let Some(inbox) = &config.inbox {
+            let url = &inbox.public_url;
+            let tunnel = match arguments.public_url {
+                Some(_) => format!(", through your tunnel to http://{tunnel_target}"),
+                None => String::new(),
+            };
+            println!("inbox {}{tunnel}\n", url.join("/"));
+            if inbox.has_passkeys() {
+                let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
+                print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
+            }
         }
         welcome(&dir, &environment)
     };

@@ -10,9 +10,12 @@ use crate::{
     database::connect,
     edit::Edit,
     harness::id,
+    notify::Endpoint,
     poll::eventually,
+    port::free_port,
     processes::send_signal,
     program::{Dev, bare, run},
+    receiver::Receiver,
     server::program,
 };
 
@@ -270,6 +273,39 @@ async fn mistake_in_the_extra_configuration_names_that_file() {
         let ran = run(command).await;
         assert!(ran.err.contains(expected) && !ran.err.contains("dev.toml"), "{ran:?}");
     }
+}
+
+#[tokio::test]
+async fn inbox_of_the_extra_configuration_is_the_only_page() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let port = free_port();
+    let url = format!("http://localhost:{port}");
+    let inbox =
+        format!("[inbox]\nlisten = '127.0.0.1:{port}'\npublic_url = '{url}'\nlogin = 'passkeys'\n");
+    let dir = Dev::new_dir();
+    let extra = dir.join("extra.toml");
+    std::fs::write(&extra, inbox + &endpoint.config).unwrap();
+    let arguments = ["--extra-config", extra.to_str().unwrap()];
+
+    let mut with_two_pages = program();
+    with_two_pages.args(["dev", "--listen", "127.0.0.1:0", "--inbox", "127.0.0.1:0"]);
+    with_two_pages.args(arguments).arg("--data-dir").arg(&dir);
+    let refused = run(with_two_pages).await;
+    assert!(refused.err.contains("--inbox conflicts with [inbox]"), "{refused:?}");
+
+    let dev = Dev::start_with(&dir, &arguments).await;
+    let pages: Vec<&str> = dev.output.lines().filter(|line| line.starts_with("inbox ")).collect();
+    assert_eq!(pages, [format!("inbox {url}/")]);
+
+    let backend = dev.caller("workspace-server").await;
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
+    let link = format!("{url}/approvals/{held}");
+    let message = chat.next().await.json().to_string();
+    assert!(message.contains(&link), "{message}");
+    let browser = reqwest::Client::builder().no_proxy().build().unwrap();
+    let page = browser.get(link).send().await.unwrap().text().await.unwrap();
+    assert!(page.contains("passkey"), "{page}");
 }
 
 #[tokio::test]
