@@ -3,7 +3,7 @@
 
 use approval_api::{
     escape::quoted,
-    proto::{Approval, ApprovalState, DisplayHints},
+    proto::{Approval, ApprovalState, DisplayHints, Eligibility},
 };
 
 use super::{notices::blocked_by_policy, subject};
@@ -74,6 +74,59 @@ pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String>
     places
 }
 
+/// Whether the reader can approve a request, if necessary after signing in again.
+pub fn reader_can_approve(approval: &Approval) -> bool {
+    let eligibility = approval.reader_view.as_ref().map(|view| view.approve());
+    matches!(eligibility, Some(Eligibility::Allowed | Eligibility::LoginRequired))
+}
+
+/// `Can be approved by you, bob or anyone in sre.` Empty if the reader knows of nobody else who
+/// can, or can approve it alone. `name` formats a name.
+pub fn can_be_approved_by(approval: &Approval, name: fn(&str) -> String) -> String {
+    let mut names = other_approvers(approval, name);
+    if names.is_empty() {
+        return String::new();
+    }
+
+    if reader_can_approve(approval) {
+        if sentences(approval, name).is_empty() {
+            return String::new();
+        }
+        names.insert(0, "you".to_owned());
+    }
+    format!("Can be approved by {}.", any_of(&names))
+}
+
+/// For a row of a list: `Waiting for bob or others`. Empty if the reader can approve the request,
+/// or knows of nobody who can.
+pub fn waiting_for_others(approval: &Approval, name: fn(&str) -> String) -> String {
+    if reader_can_approve(approval) {
+        return String::new();
+    }
+    match other_approvers(approval, name).as_slice() {
+        [] => String::new(),
+        [first, _, _, ..] => format!("Waiting for {first} or others"),
+        names => format!("Waiting for {}", any_of(names)),
+    }
+}
+
+/// Names such as `bob` and `anyone in sre`.
+fn other_approvers(approval: &Approval, name: fn(&str) -> String) -> Vec<String> {
+    let Some(approvers) = approval.possible_approvers() else { return Vec::new() };
+
+    let mut names: Vec<String> =
+        approvers.principals.iter().map(|one| name(subject(one))).collect();
+    names.extend(approvers.groups.iter().map(|one| format!("anyone in {}", name(subject(one)))));
+    if !approvers.workspaces.is_empty() {
+        let workspaces: Vec<String> = approvers.workspaces.iter().map(|one| name(one)).collect();
+        names.push(format!("an approver of {}", any_of(&workspaces)));
+    }
+    if approvers.omitted_count > 0 {
+        names.push(format!("{} others", approvers.omitted_count));
+    }
+    names
+}
+
 /// Whether [`clauses`] is true of all these requests at once.
 pub fn is_shared<'a>(approvals: impl IntoIterator<Item = &'a Approval>) -> bool {
     let mut all = approvals.into_iter().map(clauses);
@@ -107,7 +160,7 @@ fn count(approval: &Approval) -> Option<String> {
 }
 
 /// `someone in security`. `None` if no required group is missing.
-fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> {
+pub fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> {
     let hints = hints_if_waiting(approval)?;
 
     // Each group, with the number of its members who would help.

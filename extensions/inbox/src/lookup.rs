@@ -1,21 +1,19 @@
 //! The reads behind the pages, made with the current user's permissions. They take a turn if
 //! the request has none, which is the case for the page in the response to a form.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, slice};
 
-use approval_api::{escape::quoted, names::WorkspaceId};
+use approval_api::names::WorkspaceId;
 use approval_core::{
     approval::{Approval, ApprovalView, State},
     error::Error,
 };
-use approval_display as display;
-use approval_policy::title::words;
 use approval_service::{
     extension::{
         Cursor, Page,
         auth::{Caller, Rpc, Scope},
     },
-    proto::{convert, links::link},
+    proto::links::link,
     rpc::read::ApprovalQuery,
 };
 use uuid::Uuid;
@@ -32,7 +30,10 @@ use super::{
             queue::{self, Queue},
             row::Row,
         },
-        request::{approvers::Approvers, details::FullRequest, overview::Overview},
+        request::{
+            approvers::Approvers, beneficiary::BeneficiaryView, details::FullRequest,
+            overview::Overview,
+        },
         text,
     },
 };
@@ -170,7 +171,9 @@ impl Inbox {
         let earlier = reader.compared().cloned();
 
         let description = caller.policy().describe(&approval.request.operation);
-        let summary = as_of(reader.now(), reader.described(&approval, &description), &approval);
+        let mut summary = as_of(reader.now(), reader.described(&approval, &description), &approval);
+        // Only people sign in, so even a requester learns whom to ask.
+        reader.add_possible_approvers(&mut summary, &approval);
         let buttons = Buttons::of(&reader, &approval, &summary);
         let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
         let buttons = if needs_passkey { buttons.after_login() } else { buttons };
@@ -195,28 +198,18 @@ impl Inbox {
         })
     }
 
-    /// The action and the state of an approval, if `on_behalf_of` is exactly the person's name.
-    pub(super) async fn state_for_beneficiary(
+    /// A little about an approval, if `on_behalf_of` is exactly the person's name.
+    pub(super) async fn read_as_beneficiary(
         &self,
         user: &CurrentUser,
         id: Uuid,
-    ) -> Result<Option<(String, String)>, Error> {
+    ) -> Result<Option<BeneficiaryView>, Error> {
         let CurrentUser { caller, namespace, .. } = user;
-        let approval = self.service.requested_for(caller, namespace, id).await?;
-
-        let now = user.now;
-        Ok(approval.map(|approval| {
-            let summary = as_of(now, convert::summary(&approval, caller.policy()), &approval);
-            let operation = &approval.request.operation;
-            // The policy's title can have parameters, which this person may not see.
-            let title =
-                format!("{} in {}", words(&operation.action), quoted(&summary.workspace_id));
-            let state = display::state_alone(&summary, now);
-            match display::progress(&summary).as_str() {
-                "" => (title, state),
-                progress => (title, format!("{state}, {progress}")),
-            }
-        }))
+        let Some(approval) = self.service.requested_for(caller, namespace, id).await? else {
+            return Ok(None);
+        };
+        let reader = self.service.reader(caller, namespace, slice::from_ref(&approval)).await?;
+        Ok(Some(BeneficiaryView::new(&approval, &reader)))
     }
 
     /// Other namespaces in which something is pending and the person has a role, with links to

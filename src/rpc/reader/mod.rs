@@ -33,6 +33,7 @@ use crate::proto::{
 };
 
 mod eligibility;
+mod possible_approvers;
 
 /// Every request of a list can quote several reasons.
 const MAX_LISTED_QUOTE_CHARS: usize = 200;
@@ -273,16 +274,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The display names, or else the ids, of an approval's workspace and its parent, as far as the
-    /// caller may list them.
-    pub fn workspace_and_parent(&self, approval: &Approval) -> Vec<&str> {
-        if !self.may_list(approval) {
-            return Vec::new();
-        }
-        let ids = self.visible_path(approval).iter().take(LISTED_PATH_LEVELS);
-        ids.map(|id| self.name_or_id(id)).collect()
-    }
-
     /// The display names, or else the ids, of an approval's [visible path](Self::visible_path),
     /// from the top. Only a [detailed reader](ApprovalService::detailed_reader) has all the names.
     pub fn breadcrumbs(&self, approval: &Approval) -> Vec<String> {
@@ -335,6 +326,7 @@ impl<'a> Reader<'a> {
             on_behalf_of_caller: self.caller.is_named(operation.on_behalf_of.as_ref()),
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
+            possible_approvers: None,
             stop: match approval.cancellation() {
                 Some(CancelCause::Stop(id)) => self.stops.get(&id.to_string()).cloned(),
                 _ => None,
@@ -351,6 +343,11 @@ impl<'a> Reader<'a> {
             compared: self.compared.as_deref(),
         };
         add_notices(&mut summary, approval, &background, policy);
+
+        // An agent that knew the approvers' names could press them for an approval.
+        if self.may_list(approval) {
+            self.add_possible_approvers(&mut summary, approval);
+        }
         summary
     }
 

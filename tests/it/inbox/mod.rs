@@ -34,6 +34,7 @@ mod search;
 mod sessions;
 mod signing_in;
 mod stopping;
+mod stuck;
 mod uuids;
 mod wording;
 

@@ -8,12 +8,12 @@ use std::{
 
 use approval_api::escape::{Sentence, quoted};
 use approval_client::proto::{
-    Approval, ApprovalState, BudgetUse, BudgetUses, Eligibility, ListApprovalsRequest,
+    Approval, ApprovalState, BudgetUse, BudgetUses, ListApprovalsRequest,
 };
 use approval_core::approval::category::Category;
 use approval_display as display;
 use approval_display::{
-    quorum::any_of,
+    quorum::{any_of, reader_can_approve, waiting_for_others},
     record::{self, HistoryRecord},
     short_id,
 };
@@ -237,7 +237,7 @@ impl Pending {
         let mut listed = authority.list(request, None, usize::MAX, Duration::MAX).await?;
         listed.approvals.sort_by_key(|approval| {
             (
-                !can_approve(approval),
+                !reader_can_approve(approval),
                 !approval.has_high_severity(),
                 approval.expire_time.map(|time| (time.seconds, time.nanos)),
             )
@@ -247,7 +247,8 @@ impl Pending {
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => format!("{nothing} is pending {scope}\n"),
             approvals => {
-                let (mine, others) = approvals.split_at(approvals.partition_point(can_approve));
+                let (mine, others) =
+                    approvals.split_at(approvals.partition_point(reader_can_approve));
                 grouped(mine, is_abridged, &listing) + &grouped(others, is_abridged, &listing)
             }
         })?;
@@ -323,12 +324,6 @@ impl List {
     }
 }
 
-/// Whether the reader can approve a request, if necessary after signing in again.
-fn can_approve(approval: &Approval) -> bool {
-    let eligibility = approval.reader_view.as_ref().map(|view| view.approve());
-    matches!(eligibility, Some(Eligibility::Allowed | Eligibility::LoginRequired))
-}
-
 /// The pending requests, grouped. In a pipe, each request keeps its own complete line.
 fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> String {
     let mut text = String::new();
@@ -369,7 +364,8 @@ fn pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let left = display::state(approval, Timestamp::now()).note;
     let details = format!("{left}, requested by {}", requester(approval));
     let operation = vec![heading(approval), listing.difference(approval)];
-    [operation, notices(approval), vec![details, abbreviate(&approval.reason)]].concat()
+    let approvers = waiting_for_others(approval, quoted);
+    [operation, notices(approval), vec![details, abbreviate(&approval.reason), approvers]].concat()
 }
 
 /// The same for an approval in any state, and who closed it, when and why.

@@ -318,6 +318,7 @@ impl Lines {
         let word = state.word;
         let rest = status_text(approval, &state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
+        self.add("approvers", &display::quorum::can_be_approved_by(approval, quoted));
 
         // A result's evidence belongs directly below the result.
         for line in display::follow_up(approval).into_iter().chain(display::approvals(approval)) {

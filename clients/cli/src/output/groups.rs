@@ -55,6 +55,13 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         text += &format!("{INDENT}{}\n", abbreviate(&first.reason));
     }
 
+    let approvers = display::quorum::waiting_for_others(first, quoted);
+    let are_approvers_shared =
+        group.iter().all(|one| display::quorum::waiting_for_others(one, quoted) == approvers);
+    if are_approvers_shared && !approvers.is_empty() {
+        text += &format!("{INDENT}{approvers}\n");
+    }
+
     for shared in notices::shared(group.iter().copied()) {
         let applies_to = shared.applies_to(id_with_name);
         text += &format!("{INDENT}{} {applies_to}\n", sentence(shared.notice));
@@ -88,6 +95,10 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         }
         if !is_reason_shared && !approval.reason.is_empty() {
             text += &format!("{INDENT}{}\n", abbreviate(&approval.reason));
+        }
+        let approvers = display::quorum::waiting_for_others(approval, quoted);
+        if !are_approvers_shared && !approvers.is_empty() {
+            text += &format!("{INDENT}{approvers}\n");
         }
     }
 

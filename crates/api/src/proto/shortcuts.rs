@@ -2,7 +2,10 @@
 
 use prost_types::Timestamp;
 
-use super::{Approval, Event, Highlight, Notice, PolicyChange, Run, Severity, event::Subject};
+use super::{
+    Approval, Event, Highlight, Notice, PolicyChange, PossibleApprovers, Run, Severity,
+    event::Subject,
+};
 
 impl Approval {
     /// Why a decision no longer has its usual effect. `Unspecified` if no reason is known.
@@ -28,6 +31,11 @@ impl Approval {
     /// The notices for the approver. Only `GetApproval` and `ListApprovals` return these.
     pub fn notices(&self) -> &[Notice] {
         self.reader_view.as_ref().map_or(&[], |view| &view.notices)
+    }
+
+    /// Who else can approve it. Only `GetApproval` and `ListApprovals` return this.
+    pub fn possible_approvers(&self) -> Option<&PossibleApprovers> {
+        self.reader_view.as_ref()?.possible_approvers.as_ref()
     }
 
     /// Whether the current policy gives it high severity.

@@ -28,7 +28,10 @@ use crate::{
         },
         layout::{Layout, Problem, render},
         list::queue::{ListRow, Queue},
-        request::details::{FullRequest, OperationDetails},
+        request::{
+            beneficiary::BeneficiaryView,
+            details::{FullRequest, OperationDetails},
+        },
     },
 };
 
@@ -62,7 +65,7 @@ struct ApprovalPage {
 #[template(path = "for_you.html", whitespace = "minimize")]
 struct BeneficiaryPage {
     layout: Layout,
-    state: String,
+    request: BeneficiaryView,
 }
 
 pub(crate) async fn page(
@@ -76,11 +79,10 @@ pub(crate) async fn page(
         return response;
     }
 
-    let state = inbox.state_for_beneficiary(&user, id).await;
-    match state.map_err(|error| user.problem(&error))? {
-        Some((title, state)) => {
-            let layout = Layout::without_links(title, &user.caller);
-            Ok(render(StatusCode::OK, &BeneficiaryPage { layout, state }))
+    match inbox.read_as_beneficiary(&user, id).await.map_err(|error| user.problem(&error))? {
+        Some(request) => {
+            let layout = Layout::without_links(request.title.clone(), &user.caller);
+            Ok(render(StatusCode::OK, &BeneficiaryPage { layout, request }))
         }
         None if user.caller.has_any_role() => response,
         None => Err(inbox.no_role(&user.caller, &page_of(&user.namespace, &[id]))),

@@ -1,6 +1,8 @@
 //! `GetApproval` and `ListApprovals` say what our own page knows.
 
-use approval_client::proto::{Approval, Eligibility, ListApprovalsRequest, NoticeKind, ReaderView};
+use approval_client::proto::{
+    Approval, Eligibility, ListApprovalsRequest, NoticeKind, PossibleApprovers, ReaderView,
+};
 use serde_json::json;
 
 use super::{ACME, GLOBEX, Platform, approve, view};
@@ -130,4 +132,33 @@ async fn names_and_notices_need_permission_to_list_the_workspace() {
         lead.list(ListApprovalsRequest { namespace: ACME.into(), ..Default::default() }).await;
     let without_links = ReaderView { compared_approval_id: String::new(), ..full };
     assert_eq!(listed.unwrap().approvals[0].reader_view, Some(without_links));
+}
+
+#[tokio::test]
+async fn possible_approvers_reveal_no_hidden_ancestor_and_nothing_to_a_requester() {
+    let everywhere = "namespaces = ['*']\nworkspaces = ['*']\n";
+    let roles = binding("requester", "backend-2", everywhere)
+        + &binding("approver", "bob", &format!("{everywhere}actions = ['*']"));
+    let platform = Platform::start(&roles).await;
+    let agent = platform.server.caller("backend-2").await;
+    // Naming itself as the user must not help the agent.
+    let call = for_person("backend-2", request_with("w1", "delete_workspace", json!({})));
+    let held = agent.require_pending(in_namespace(ACME, call)).await;
+    let lead = platform.user("lena", &[&format!("{ACME}/team")]).await;
+    let member = platform.user("mia", &[&format!("{ACME}/w1")]).await;
+
+    for (reader, workspaces) in [(&lead, &["Payments", "team"][..]), (&member, &["Payments"])] {
+        let expected = PossibleApprovers {
+            principals: vec!["tokens:bob".into()],
+            workspaces: workspaces.iter().map(ToString::to_string).collect(),
+            ..Default::default()
+        };
+        assert_eq!(view(reader, &held).await.1.possible_approvers, Some(expected));
+    }
+    assert_eq!(view(&agent, &held).await.1.possible_approvers, None);
+
+    approve(&platform.server.caller("bob").await, &held).await.unwrap();
+    assert_eq!(view(&lead, &held).await.1.possible_approvers.unwrap().principals, [""; 0]);
+    approve(&member, &held).await.unwrap();
+    assert_eq!(view(&lead, &held).await.1.possible_approvers, None);
 }

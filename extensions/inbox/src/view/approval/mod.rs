@@ -3,7 +3,6 @@
 pub(crate) mod card;
 pub(super) mod colour;
 pub(crate) mod notices;
-pub(super) mod quorum;
 pub(crate) mod quotation;
 pub(crate) mod rejected;
 pub(crate) mod status;

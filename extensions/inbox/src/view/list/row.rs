@@ -15,10 +15,7 @@ use askama::filters::HtmlSafeOutput;
 use prost_types::Timestamp;
 
 use crate::view::{
-    approval::{
-        card::{Card, as_of, has_request_in_title},
-        quorum::other_approvers,
-    },
+    approval::card::{Card, as_of, has_request_in_title},
     controls::buttons::Buttons,
     text::{self, Html, non_empty, sentence},
 };
@@ -92,7 +89,7 @@ impl Row {
             },
             flags: labels(&card, |notice| !is_about_others(notice)),
             shared_labels: labels(&card, is_about_others),
-            quorum_badge: quorum_badge(approval, &card, reader),
+            quorum_badge: quorum_badge(&card),
             group_link: group_page(&card.summary, &approval.request.namespace),
             card,
             title,
@@ -205,7 +202,7 @@ fn first_reason(approval: &ApprovalView, card: &Card, reader: &Reader<'_>) -> Op
     }
 }
 
-fn quorum_badge(approval: &ApprovalView, card: &Card, reader: &Reader<'_>) -> Option<String> {
+fn quorum_badge(card: &Card) -> Option<String> {
     if card.is_blocked() {
         return None;
     }
@@ -215,14 +212,7 @@ fn quorum_badge(approval: &ApprovalView, card: &Card, reader: &Reader<'_>) -> Op
         return Some(badge);
     }
 
-    if !card.is_pending || card.buttons.is_mine() {
-        return None;
-    }
-    match other_approvers(approval, reader, false).as_slice() {
-        [] => None,
-        [first, _, _, ..] => Some(format!("Waiting for {first} or others")),
-        names => Some(format!("Waiting for {}", display::quorum::any_of(names))),
-    }
+    non_empty(display::quorum::waiting_for_others(&card.summary, text::name))
 }
 
 fn labels(card: &Card, is_wanted: fn(&proto::Notice) -> bool) -> Vec<String> {

@@ -10,8 +10,8 @@ use approval_service::rpc::reader::Reader;
 
 use super::overview::Overview;
 use crate::view::{
-    approval::{card::Card, colour::is_outdated, quorum::other_approvers},
-    text::{self, Html, isolated, sentence},
+    approval::{card::Card, colour::is_outdated},
+    text::{self, Html, isolated, non_empty, sentence},
 };
 
 const READER_NAME: &str = "You";
@@ -38,7 +38,7 @@ pub(crate) struct VerdictRow {
 }
 
 impl Approvers {
-    /// The notes reveal parts of the policy, so they need `can_list`.
+    /// The note about unbound groups reveals a part of the policy, so it needs `can_list`.
     pub(crate) fn new(
         approval: &Approval,
         card: &Card,
@@ -56,11 +56,8 @@ impl Approvers {
 
         approvers.needs_others = true;
         approvers.open_places = display::quorum::open_places(summary, text::name);
+        approvers.notes.extend(non_empty(display::quorum::can_be_approved_by(summary, text::name)));
         if can_list {
-            let names = other_approvers(approval, reader, card.buttons.is_mine());
-            if !names.is_empty() {
-                approvers.notes.push(format!("Can be approved by {}.", any_of(&names)));
-            }
             approvers.notes.extend(unbound_groups_note(approval, reader));
         }
         approvers
