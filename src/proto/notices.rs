@@ -12,6 +12,8 @@ use super::policy::presentation;
 pub struct Background<'a> {
     /// The workspace and its ancestors, as for [`Policy::blocked_reason`].
     pub path: &'a [WorkspaceId],
+    /// Whether any workspace of the namespace is registered.
+    pub has_tree: bool,
     pub history: &'a [Ending],
     /// The approval against which a diff's old value is checked.
     pub compared: Option<&'a Approval>,
@@ -35,6 +37,7 @@ pub fn add_notices(
     }
     if approval.state() == State::Pending {
         facts.too_few_approvers = policy.blocked_reason(approval, background.path);
+        facts.is_workspace_unregistered = background.has_tree && background.path.is_empty();
     }
     if let Some(compared) = background.compared.filter(|compared| compared.erase_time.is_none()) {
         let contexts = [&compared.request.operation.context, &operation.context];

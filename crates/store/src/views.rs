@@ -132,6 +132,11 @@ impl Deliveries {
         self.store.display_names(namespace, ids).await
     }
 
+    /// See [`Store::has_tree`].
+    pub async fn has_tree(&self, namespace: &Namespace) -> Result<bool, StoreError> {
+        self.store.has_tree(namespace).await
+    }
+
     /// See [`Store::unregistered_ids`].
     pub async fn is_unregistered(
         &self,

@@ -186,10 +186,15 @@ impl Store {
 
         let registered = self.registered_names(namespace, ids).await?;
         missing.retain(|id| !registered.contains_key(id));
-        if registered.is_empty() && self.workspaces(namespace, "", None, 1).await?.is_empty() {
+        if registered.is_empty() && !self.has_tree(namespace).await? {
             missing.clear();
         }
         Ok(missing)
+    }
+
+    /// Whether the namespace has any workspace that is registered and not deleted.
+    pub async fn has_tree(&self, namespace: &Namespace) -> Result<bool, StoreError> {
+        has_tree(&self.reading_connection().await?, namespace).await
     }
 
     /// Returns some workspaces with their ancestors, itself first. An unknown workspace has no
@@ -235,6 +240,11 @@ impl Store {
     ) -> Result<NamedPaths, StoreError> {
         named_paths(&self.reading_connection().await?, namespace, workspaces, named_levels).await
     }
+}
+
+/// See [`Store::has_tree`].
+pub(crate) async fn has_tree(on: &Lease, namespace: &Namespace) -> Result<bool, StoreError> {
+    Ok(!list(on, namespace, "", 1).await?.is_empty())
 }
 
 /// See [`Store::named_paths`].

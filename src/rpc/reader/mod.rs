@@ -49,6 +49,8 @@ pub struct Reader<'a> {
     /// Where the caller may list approvals and workspaces.
     scope: Option<Scope>,
     placements: HashMap<WorkspaceId, Placement>,
+    /// Whether any workspace is registered. It is read only if an approval is pending.
+    has_tree: bool,
     /// The display names of the approvals' workspaces and their parents. A detailed reader has the
     /// names of all ancestors.
     names: HashMap<WorkspaceId, String>,
@@ -88,6 +90,7 @@ impl ApprovalService {
         let workspaces: BTreeSet<&WorkspaceId> =
             approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
         query.workspaces = workspaces.into_iter().cloned().collect();
+        query.needs_has_tree = approvals.iter().any(|one| one.state() == State::Pending);
         query.now = caller.call().database_time();
         if caller.scope_for(Rpc::ListApprovals, namespace).is_some() {
             let pending = approvals.iter().filter(|one| one.state() == State::Pending);
@@ -190,6 +193,7 @@ impl<'a> Reader<'a> {
             now: facts.now,
             scope: caller.scope_for(Rpc::ListApprovals, namespace),
             placements: facts.paths.placements,
+            has_tree: facts.has_tree,
             names: facts.paths.names,
             history: facts.history,
             stops: HashMap::new(),
@@ -339,6 +343,7 @@ impl<'a> Reader<'a> {
 
         let background = Background {
             path: placement.map_or(&[], |placement| &placement.path),
+            has_tree: self.has_tree,
             history: &self.visible_history(approval),
             compared: self.compared.as_deref(),
         };

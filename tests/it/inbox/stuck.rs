@@ -1,5 +1,7 @@
 //! The page and the terminal say why a request is still waiting.
 
+use approval_client::proto::NoticeKind;
+
 use super::{
     OidcInbox,
     reading::{Reader, check},
@@ -86,4 +88,27 @@ async fn runbook_command_names_the_approvers() {
     let ran = run(explain).await;
 
     check(&ran.out, &["approvers: the group corp:sre, tokens:alice"], &[]);
+}
+
+#[tokio::test]
+async fn unregistered_workspace_is_noted_only_beside_a_tree_and_blocks_nothing() {
+    let site = start().await;
+    let admin = site.process.caller("admin").await;
+    let id = site.request("w1", "deploy").await;
+    let notices = async || admin.get(&id).await.unwrap().notices().to_vec();
+    assert_eq!(notices().await, []);
+
+    admin.put_workspace("team", "").await.unwrap();
+    let [notice] = &notices().await[..] else { panic!("not exactly one notice") };
+    assert_eq!(notice.kind(), NoticeKind::WorkspaceUnregistered);
+    assert!(!notice.warning && notice.label.is_empty(), "{notice:?}");
+    assert_eq!(site.ask(request("w1", "deploy")).await.blocked_reason, "");
+    check(&own_page(&site, "sam", "w1", "deploy").await, &[&notice.message], &[]);
+
+    // Only Alice could approve it, and the warning has the same hint.
+    let page = own_page(&site, "alice", "w1", "wipe").await;
+    check(&page, &["This cannot be approved", "not registered"], &[&notice.message]);
+
+    admin.put_workspace("w1", "").await.unwrap();
+    assert_eq!(notices().await, []);
 }

@@ -47,6 +47,8 @@ pub struct Facts<'a> {
     pub history: &'a [Ending],
     /// Why the policy names too few approvers for it.
     pub too_few_approvers: Option<String>,
+    /// Whether the namespace has a tree, and the workspace is not in it.
+    pub is_workspace_unregistered: bool,
     /// How many of its verdicts don't count under the current policy.
     pub uncounted_verdicts: usize,
     /// The label and the sentence for a part of the operation that its context does not show.
@@ -67,7 +69,12 @@ pub fn notices(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
     match approval.state() {
         ApprovalState::Pending => {
             notices.extend(blocked_by_policy(approval));
-            notices.extend(facts.too_few_approvers.as_deref().map(too_few_approvers));
+            match &facts.too_few_approvers {
+                // The cause says if the workspace is not registered.
+                Some(cause) => notices.push(too_few_approvers(cause)),
+                None if facts.is_workspace_unregistered => notices.push(unregistered_workspace()),
+                None => {}
+            }
             notices.extend(series::notices(approval, facts.history));
             notices.extend(history::notices(approval, facts.history));
             notices.extend(approval.budget_excess.as_ref().and_then(budget::over_budget));
@@ -149,6 +156,12 @@ fn too_few_approvers(cause: &str) -> Notice {
         BLOCKED_LABEL,
         format!("This cannot be approved: {cause}."),
     )
+}
+
+/// Only a note, because a first request often arrives just before its workspace is registered.
+fn unregistered_workspace() -> Notice {
+    let message = "The workspace is not registered, so it inherits no approvers and no chats.";
+    note(NoticeKind::WorkspaceUnregistered, NO_LABEL, message)
 }
 
 /// Warns that a decision does not bind the operation, because it needs no approval any more. The

@@ -14,6 +14,7 @@ pub(super) fn of(kind: NoticeKind) -> NoticeScope {
         | NoticeKind::OverBudget
         | NoticeKind::BlockedByPolicy
         | NoticeKind::TooFewApprovers
+        | NoticeKind::WorkspaceUnregistered
         | NoticeKind::NoLongerGated
         | NoticeKind::UncountedVerdicts
         | NoticeKind::Erased

@@ -11,7 +11,7 @@ use super::history;
 use crate::{
     Store, StoreError,
     log::retention::clock,
-    workspaces::{NamedPaths, named_paths},
+    workspaces::{NamedPaths, has_tree, named_paths},
 };
 
 /// Selects the facts to read. No statement is sent for an empty list or a known fact.
@@ -21,6 +21,8 @@ pub struct FactsQuery<'a> {
     pub workspaces: Vec<WorkspaceId>,
     /// See [`Store::named_paths`].
     pub named_levels: usize,
+    /// Whether to read [`Facts::has_tree`].
+    pub needs_has_tree: bool,
     /// The pending requests whose history is read.
     pub pending: Vec<&'a Request>,
     /// The maximum length of a reason in that history.
@@ -36,6 +38,8 @@ pub struct Facts {
     /// The database's time.
     pub now: Timestamp,
     pub paths: NamedPaths,
+    /// See [`Store::has_tree`]. False if it was not asked for.
+    pub has_tree: bool,
     /// See [`Store::history`].
     pub history: HashMap<Uuid, Vec<Ending>>,
     /// The request for the same workspace and action that was most recently approved or used. Once
@@ -57,6 +61,9 @@ impl Store {
                 None => clock(&lease).await,
             }
         };
+        let has_tree = async {
+            if query.needs_has_tree { has_tree(&lease, namespace).await } else { Ok(false) }
+        };
         let last_approved = async {
             match query.to_compare {
                 Some(approval) => history::last_approved(&lease, approval).await,
@@ -66,15 +73,16 @@ impl Store {
 
         // A cancelled page must not leave these statements to the connection's next user.
         lease.mark_broken();
-        let (now, paths, last_approved, history) = tokio::try_join!(
+        let (now, paths, has_tree, last_approved, history) = tokio::try_join!(
             biased;
             now,
             named_paths(&lease, namespace, &query.workspaces, query.named_levels),
+            has_tree,
             last_approved,
             history::read(&lease, namespace, &query.pending, query.max_quote_chars),
         )?;
         lease.mark_healthy();
 
-        Ok(Facts { now, paths, history, last_approved })
+        Ok(Facts { now, paths, has_tree, history, last_approved })
     }
 }

@@ -45,21 +45,17 @@ impl Store {
     /// Whether the stop covers a registered workspace.
     async fn is_registered(&self, stop: &Stop) -> Result<bool, StoreError> {
         if stop.is_everywhere() {
-            return self.has_tree(stop).await;
+            return self.has_tree(&stop.namespace).await;
         }
         Ok(!self.placement(&stop.namespace, &stop.workspace_id).await?.path.is_empty())
     }
 
     /// The namespace's log proves nothing, because the stop itself creates it.
     async fn is_namespace_used(&self, stop: &Stop) -> Result<bool, StoreError> {
-        if self.has_tree(stop).await? {
+        if self.has_tree(&stop.namespace).await? {
             return Ok(true);
         }
         let mut pages = self.recent_requesters(&stop.namespace, Selection::All, stop.stop_time);
         Ok(pages.next_page().await?.is_some_and(|page| !page.is_empty()))
-    }
-
-    async fn has_tree(&self, stop: &Stop) -> Result<bool, StoreError> {
-        Ok(!self.workspaces(&stop.namespace, "", None, 1).await?.is_empty())
     }
 }

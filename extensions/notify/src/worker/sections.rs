@@ -35,23 +35,29 @@ impl EndpointWorker {
         let namespace = &first.approval.request.namespace;
         let policy = self.policy.get();
 
+        let has_root = events.iter().any(|(_, logged)| logged.origin.len() == 1);
+        let has_tree = has_root && self.store.has_tree(namespace).await?;
+
         let mut pending = Vec::new();
-        let mut blocked = Vec::new();
+        let mut to_look_up = Vec::new();
         for (event, logged) in events {
             let approval = &event.approval;
             if approval.state() == State::Pending {
                 pending.push(&*approval.request);
             }
             // The event's path does not say whether the workspace is registered. That matters only
-            // for a request that cannot be approved, so other requests are spared that read.
-            if policy.blocked_reason(approval, &logged.origin).is_some() {
-                blocked.push(approval.request.operation.workspace_id.clone());
+            // for a root beside a tree, and for a request that cannot be approved, so other
+            // requests are spared that read.
+            if has_tree && logged.origin.len() == 1
+                || policy.blocked_reason(approval, &logged.origin).is_some()
+            {
+                to_look_up.push(approval.request.operation.workspace_id.clone());
             }
         }
 
         let names = self.display_names(namespace, events).await?;
         let histories = self.store.history(namespace, &pending).await?;
-        let paths = self.store.registered_paths(namespace, &blocked).await?;
+        let paths = self.store.registered_paths(namespace, &to_look_up).await?;
 
         let mut sections = Vec::new();
         for (event, logged) in events {
@@ -65,7 +71,7 @@ impl EndpointWorker {
             sections.push(Section::new(
                 event,
                 &logged.annotations,
-                &Background { path, history, compared: None },
+                &Background { path, has_tree, history, compared: None },
                 &breadcrumbs,
                 &policy,
                 self.public_url.as_ref(),

@@ -121,6 +121,11 @@ pub async fn play(database: &Database, cancelled_by_restore: &str) -> Vec<Scene>
     let server = ServerBuilder::new(&database.url).policy(&policy_with(OLD_ACTIONS)).start().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
+    let admin = server.caller("admin").await;
+    for kind in kinds().filter(|kind| *kind != NoticeKind::WorkspaceUnregistered) {
+        admin.put_workspace(&workspace(kind), "").await.unwrap();
+    }
+
     let mut scenes = Vec::new();
     for kind in kinds() {
         let mut earlier_id = end_earlier_request(kind, &backend, &alice).await;
@@ -265,6 +270,7 @@ pub fn wording(kind: NoticeKind) -> (&'static str, &'static str, &'static str) {
         NoticeKind::UncountedVerdicts => ("1 verdict does not count", "Verdict not counted", ""),
         NoticeKind::RecentRevocation => ("revoked a different", "Action revoked recently", REASON),
         NoticeKind::VariantRan => ("may be a repeat", "A variant ran", ""),
+        NoticeKind::WorkspaceUnregistered => ("The workspace is not registered", "", ""),
     }
 }
 

@@ -15,7 +15,8 @@ use crate::view::{
 };
 
 /// The notices that say why a request is stuck. Others can quote its parameters.
-const SHOWN_NOTICES: [NoticeKind; 2] = [NoticeKind::BlockedByPolicy, NoticeKind::TooFewApprovers];
+const SHOWN_NOTICES: [NoticeKind; 3] =
+    [NoticeKind::BlockedByPolicy, NoticeKind::TooFewApprovers, NoticeKind::WorkspaceUnregistered];
 
 pub(crate) struct BeneficiaryView {
     /// The action and the workspace. The policy's title can have parameters, which this person may
