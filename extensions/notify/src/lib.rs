@@ -10,6 +10,7 @@
 //! | [`config`] | `[[notify]]` in the configuration file |
 //! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
 //! | `routing` | the filters for actions and required groups, and their warnings |
+//! | `coverage` | reports the requests that no endpoint for people covers |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
 //! | `worker` | an endpoint's lease, and the scheduling of its messages |
 //! | `formats` | message content, and the kinds of receivers |
@@ -28,6 +29,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub mod config;
+mod coverage;
 mod delays;
 mod delivery;
 mod endpoint;
@@ -37,6 +39,8 @@ mod routing;
 mod topics;
 mod worker;
 
+pub use coverage::COVERAGE_ENDPOINT;
+use coverage::CoverageCheck;
 pub use delays::Delays;
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
@@ -83,7 +87,20 @@ impl Notifier {
     /// Delivers until the server shuts down. Then it finishes the messages in progress.
     pub async fn run(mut self) {
         let groups = mem::take(&mut self.groups);
-        join_all(groups.into_iter().map(|group| self.run_group(group))).await;
+        let coverage = CoverageCheck::new(
+            groups.iter().map(|group| &group.config),
+            self.store.clone(),
+            self.delays.poll_interval,
+            self.start,
+            self.draining.clone(),
+        );
+        let checking = async {
+            if let Some(coverage) = &coverage {
+                restart_on_panic("checking coverage", || coverage.run()).await;
+            }
+        };
+
+        tokio::join!(join_all(groups.into_iter().map(|group| self.run_group(group))), checking);
     }
 
     /// Starts and stops workers whenever a reload changes the group's topics. The others keep

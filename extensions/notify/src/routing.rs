@@ -31,6 +31,10 @@ impl RequestFilter {
         }
     }
 
+    pub(crate) fn matches_everything(&self) -> bool {
+        self.actions == Selector::All && self.required_groups.is_none()
+    }
+
     /// Whether a request passes both filters. An `action` of `None` stands for any unlisted action.
     ///
     /// `approvers_from` is the request's complete list. The groups that are still missing would

@@ -38,7 +38,7 @@ struct TopicEntry {
 /// The endpoints of one `[[notify]]` table: one for each personal topic, or else a single one.
 #[derive(Debug)]
 pub struct EndpointGroup {
-    config: NotifyConfig,
+    pub(super) config: NotifyConfig,
     pub endpoints: Vec<Endpoint>,
 }
 

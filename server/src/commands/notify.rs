@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail};
 use approval_api::{escape::quoted, names::Namespace, selector::Selector};
 use approval_notify::{
-    EndpointGroup,
+    COVERAGE_ENDPOINT, EndpointGroup,
     config::{EndpointKind, NotifyConfig},
 };
 use approval_store::{Store, endpoints::AbandonedBacklog, log::Position};
@@ -104,7 +104,8 @@ pub(super) async fn replay(
 /// Logs the undelivered events of endpoints that were renamed or removed. Cursors belong to names,
 /// so a new name gets only new events.
 pub(super) async fn warn_of_abandoned_backlogs(config: &Config, store: &Store) {
-    let configured: Vec<&str> = config.notify.iter().map(|endpoint| &endpoint.name[..]).collect();
+    let names = config.notify.iter().map(|endpoint| &endpoint.name[..]);
+    let configured: Vec<&str> = names.chain([COVERAGE_ENDPOINT]).collect();
     let (backlogs, total) = match store.deliveries().abandoned_backlogs(&configured).await {
         Ok(found) => found,
         Err(failure) => return failure.log("cannot look for endpoints that were renamed"),

@@ -77,6 +77,7 @@ pub struct Metrics {
     pub notify_waiting_since: IntGaugeVec,
     pub notify_lost_cursors: IntCounterVec,
     pub notify_missed_recipients: IntCounterVec,
+    pub notify_uncovered_requests: IntCounter,
     /// Has no labels. It is exported only once it has been set, so only on servers where
     /// checkpoints are signed.
     pub unsigned: GaugeVec,
@@ -257,6 +258,10 @@ impl Metrics {
                 "approval_authority_notify_missed_recipients_total",
                 "Recipients who missed a mail that the mail server accepted for others",
                 &["endpoint"]
+            )?,
+            notify_uncovered_requests: register_int_counter!(
+                "approval_authority_notify_uncovered_requests_total",
+                "New requests that none of the endpoints for people covers, if there are any"
             )?,
             unsigned: register_gauge_vec!(
                 "approval_authority_evidence_unsigned_seconds",

@@ -6,6 +6,7 @@ mod backlogs;
 mod bursts;
 mod chats;
 mod commands;
+mod coverage;
 mod failures;
 mod load;
 mod mail;

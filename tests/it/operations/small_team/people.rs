@@ -229,7 +229,8 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
     let topics = ["alice", "bob"].map(|name| topic_of(&old, name));
     let (server, _) = old.serve().await;
     let database = old.connect_as_owner().await;
-    let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors";
+    let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors
+            WHERE endpoint <> '*coverage'";
     eventually("both topics have a cursor", async || {
         database.query_one(cursors, &[]).await.unwrap().get::<_, i64>(0) >= 2
     })

@@ -36,7 +36,8 @@ impl Installation {
 
     async fn until_endpoints_have_started(&self, count: i64) {
         let database = self.connect_as_owner().await;
-        let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors";
+        let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors
+            WHERE endpoint <> '*coverage'";
         eventually("the endpoints have started", async || {
             database.query_one(cursors, &[]).await.unwrap().get::<_, i64>(0) >= count
         })
