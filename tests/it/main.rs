@@ -24,7 +24,7 @@ use support::{
     history, hook, metrics, notify,
     peers::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
-        reverse_proxy,
+        reverse_proxy, slack,
     },
     poll, port, processes, program, raw_http, replication, requests, result_cases, rng, samples,
     server, service, site, snapshot, stream_check, tool, tree, watch,

@@ -12,3 +12,4 @@ pub mod provider;
 pub mod receiver;
 pub mod relay;
 pub mod reverse_proxy;
+pub mod slack;
