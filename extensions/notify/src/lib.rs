@@ -56,6 +56,7 @@ pub struct Notifier {
     policy: CurrentPolicy,
     public_url: Option<PublicUrl>,
     has_passkeys: bool,
+    has_review_button: bool,
     draining: CancellationToken,
     /// Taken before the server accepts calls.
     start: Instant,
@@ -79,9 +80,17 @@ impl Notifier {
             policy,
             public_url,
             has_passkeys,
+            has_review_button: false,
             draining,
             start: Instant::now(),
         }
+    }
+
+    /// Whether the Slack app's channel messages about pending requests get a *Review* button. Set
+    /// it only if this server handles the presses.
+    #[must_use]
+    pub fn with_review_button(self, has_review_button: bool) -> Self {
+        Self { has_review_button, ..self }
     }
 
     /// Delivers until the server shuts down. Then it finishes the messages in progress.
@@ -155,6 +164,7 @@ impl Notifier {
             policy: self.policy.clone(),
             public_url: self.public_url.clone(),
             has_passkeys: self.has_passkeys,
+            has_review_button: self.has_review_button,
             draining,
         }
     }

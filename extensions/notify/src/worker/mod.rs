@@ -78,6 +78,7 @@ pub(super) struct EndpointWorker {
     pub(super) public_url: Option<PublicUrl>,
     /// Whether people sign in with passkeys, so that there can be new ones to announce.
     pub(super) has_passkeys: bool,
+    pub(super) has_review_button: bool,
     pub(super) metrics: EndpointMetrics,
     pub(super) outage: Outage,
     pub(super) draining: CancellationToken,
