@@ -90,6 +90,10 @@ GRANT SELECT, INSERT, UPDATE (holder, lease_end)
     ON approval_authority.endpoints TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (revision, tag, failures, retry_time, event_time)
     ON approval_authority.endpoint_cursors TO approval_authority_service;
+GRANT SELECT, INSERT, DELETE,
+    UPDATE (revision, stage, end_time, shown_revision, shown_stage, posted_revision, recipient,
+        channel, message_id, sequence_ids)
+    ON approval_authority.announcements TO approval_authority_service;
 
 -- An attacker with the password can corrupt a tree, but cannot sign a different checkpoint.
 GRANT SELECT, INSERT, UPDATE (size, root, signed_size, checkpoint)

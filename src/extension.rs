@@ -33,6 +33,7 @@ pub mod auth {
 /// The notifier's view of the database.
 pub mod deliveries {
     pub use approval_store::{
+        announcements::{MAX_ANNOUNCEMENTS, MessageAddress, Outdated, Post, Shown},
         endpoints::{Backlog, EndpointLease, LEASE, MAX_RETRY_WAIT, Retry},
         log::{Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
         views::Deliveries,

@@ -153,8 +153,8 @@ GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 100";
 /// One server's exclusive right to deliver to an endpoint.
 #[derive(Clone, Debug)]
 pub struct EndpointLease {
-    endpoint: String,
-    id: Uuid,
+    pub(crate) endpoint: String,
+    pub(crate) id: Uuid,
 }
 
 /// The next attempt to send the event after a webhook's cursor.

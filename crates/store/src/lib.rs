@@ -25,6 +25,7 @@ use prometheus::PullingGauge;
 use tokio::sync::OwnedSemaphorePermit;
 
 mod aliases;
+pub mod announcements;
 pub mod approvals;
 #[cfg(test)]
 mod assembled_sql;

@@ -2,7 +2,7 @@
 //!
 //! | view | writes | statements |
 //! |---|---|---|
-//! | [`Deliveries`] | endpoints' leases and cursors, announced passkeys | [`endpoints`], [`passkeys`] |
+//! | [`Deliveries`] | endpoints' leases and cursors, announced requests and passkeys | [`endpoints`], [`announcements`], [`passkeys`] |
 //! | [`Logins`] | sessions, passkeys and their challenges | [`sessions`], [`passkeys`] |
 //! | [`TrafficCounts`] | the counts of the requests that proxies asked about | `request_groups` |
 //!
@@ -25,6 +25,7 @@
 //! }
 //! ```
 //!
+//! [`announcements`]: crate::announcements
 //! [`endpoints`]: crate::endpoints
 //! [`passkeys`]: crate::passkeys
 //! [`sessions`]: crate::sessions

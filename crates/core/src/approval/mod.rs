@@ -13,6 +13,7 @@ pub mod people;
 pub mod period;
 pub mod quorum;
 pub mod series;
+pub mod stage;
 pub mod stop;
 pub mod stop_limit;
 pub mod stop_match;

@@ -26,7 +26,7 @@ const REQUEST_GROUP_AGE: SignedDuration = SignedDuration::from_hours(120 * 24);
 type LoggedDenials = HashMap<Namespace, Uuid>;
 
 /// Deletes old events and approvals until this is dropped. `age` is how long events are kept.
-/// With `None`, this deletes only old request counts.
+/// With `None`, this deletes only old request counts and announcements.
 pub(super) async fn run(store: &Store, age: Option<SignedDuration>) {
     let mut logged = LoggedDenials::new();
     loop {
@@ -36,6 +36,11 @@ pub(super) async fn run(store: &Store, age: Option<SignedDuration>) {
                 let deleted = store.delete_old_request_groups(REQUEST_GROUP_AGE).await;
                 deleted.map(|()| RemainingWork::Nothing)
             }
+        };
+        let done = match store.delete_old_announcements().await {
+            Ok(0) => done,
+            Ok(_) => done.and(Ok(RemainingWork::More)),
+            Err(failure) => Err(failure),
         };
         match &done {
             Ok(_) => METRICS.retention_last_run.set(Timestamp::now().as_second()),

@@ -92,6 +92,9 @@ const ERASE_APPROVAL: &str = concat!(
 WITH /* erase_approval() */ lifted AS (
     DELETE FROM approval_authority.lifted_denials AS l
     WHERE l.namespace = $1 AND l.approval_id = ANY ($2)
+), direct_messages AS (
+    DELETE FROM approval_authority.announcements AS m
+    WHERE m.namespace = $1 AND m.approval_id = ANY ($2) AND m.recipient IS NOT NULL
 )
 UPDATE approval_authority.approvals AS a
 SET erase_time = approval_authority.clock(), ",

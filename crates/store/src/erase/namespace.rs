@@ -103,7 +103,7 @@ macro_rules! in_chunks {
 
 /// The names and unsalted hashes that no event covers. Each statement runs until it changes
 /// nothing.
-const ERASE_OTHER_ROWS: [&str; 8] = [
+const ERASE_OTHER_ROWS: [&str; 9] = [
     // Stops that have outlived their events.
     concat!("UPDATE /* erase_rows() */ ", erase_stops!()),
     in_chunks!("UPDATE", "workspaces", "SET display_name = ''", "display_name <> ''"),
@@ -113,6 +113,8 @@ const ERASE_OTHER_ROWS: [&str; 8] = [
     in_chunks!("DELETE FROM", "first_requests"),
     in_chunks!("DELETE FROM", "series"),
     in_chunks!("DELETE FROM", "request_groups"),
+    // Direct messages that have outlived their approvals.
+    in_chunks!("DELETE FROM", "announcements", "", "recipient IS NOT NULL"),
 ];
 
 /// How many rows a namespace has, including those that are erased already.

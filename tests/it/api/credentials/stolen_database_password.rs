@@ -95,6 +95,10 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
 /// `migrations/grants.sql`.
 const GRANTED: &str = "
     adopt_history() EXECUTE; adopt_timeline() EXECUTE;
+    announcements DELETE; announcements INSERT; announcements SELECT; announcements.channel UPDATE;
+    announcements.end_time UPDATE; announcements.message_id UPDATE; announcements.posted_revision UPDATE;
+    announcements.recipient UPDATE; announcements.revision UPDATE; announcements.sequence_ids UPDATE;
+    announcements.shown_revision UPDATE; announcements.shown_stage UPDATE; announcements.stage UPDATE;
     approvals SELECT; approvals.action INSERT; approvals.additional_reasons UPDATE; approvals.approvals_required INSERT;
     approvals.approved_ttl_ms INSERT; approvals.approver_names UPDATE;
     approvals.approvers_from INSERT; approvals.budget_excess INSERT;
