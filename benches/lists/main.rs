@@ -285,7 +285,7 @@ async fn burst(program: &Path) {
 }
 
 fn requests_in(message: &str) -> usize {
-    let Some((start, _)) = message.split_once(" requests are waiting") else { return 1 };
+    let Some((start, _)) = message.split_once(" requests ") else { return 1 };
     start.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
 }
 

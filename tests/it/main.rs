@@ -20,8 +20,8 @@ mod support;
 
 // Short paths for the shared helpers.
 use support::{
-    certificates, database, documents, edit, evidence, export, fixture, gate, harness, held_lock,
-    history, hook, metrics, notify,
+    announcements, certificates, database, documents, edit, evidence, export, fixture, gate,
+    harness, held_lock, history, hook, metrics, notify,
     peers::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy, slack,

@@ -5,12 +5,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use approval_api::{
     names::{Action, Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
 use approval_core::approval::{EntryKind, EventKind};
+use approval_slack_api::ApiUrl;
 use lettre::message::Mailbox;
 use serde::Deserialize;
 
@@ -27,8 +28,17 @@ pub struct NotifyConfig {
     /// The name. The endpoint's cursors in the database are keyed by it.
     pub name: String,
     pub kind: EndpointKind,
-    /// A file with the URL, which is a secret for most receivers.
-    pub url_file: PathBuf,
+    /// A file with the URL, which is a secret for most receivers. The Slack app has none.
+    pub url_file: Option<PathBuf>,
+    /// For the Slack app: a file with its bot token.
+    pub token_file: Option<PathBuf>,
+    /// For the Slack app: the URL of the Web API. `None` selects Slack's own.
+    pub api_url: Option<ApiUrl>,
+    /// For the Slack app: the id of the channel.
+    pub channel: Option<String>,
+    /// For the Slack app: whether it writes to the person in `on_behalf_of`, instead of a channel.
+    #[serde(default)]
+    pub direct_messages: bool,
     /// For ntfy: a file with each person's topic. `url_file` then has the server's URL.
     pub topics_file: Option<PathBuf>,
     /// For webhooks: a file with the keys that sign each event, one per line.
@@ -58,12 +68,14 @@ pub struct NotifyConfig {
 
 /// The kinds of receivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub enum EndpointKind {
     /// A service that receives every event as signed JSON.
     Webhook,
     /// A Slack or Mattermost channel.
     Slack,
+    /// The Slack app, which updates its messages.
+    SlackApp,
     /// A Microsoft Teams channel or chat, through a Workflows webhook.
     Teams,
     /// An ntfy topic, which phones subscribe to.
@@ -82,6 +94,7 @@ impl NotifyConfig {
         self.events.clone().unwrap_or_else(|| match self.kind {
             EndpointKind::Webhook => Selector::All,
             EndpointKind::Slack
+            | EndpointKind::SlackApp
             | EndpointKind::Teams
             | EndpointKind::Ntfy
             | EndpointKind::Email => {
@@ -91,13 +104,30 @@ impl NotifyConfig {
         })
     }
 
+    /// Whether the endpoint asks people to decide. A direct message only informs a request's owner.
+    pub fn is_for_approvers(&self) -> bool {
+        self.kind != EndpointKind::Webhook && !self.direct_messages
+    }
+
+    /// The files that the endpoint names.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let Self { url_file, token_file, keys_file, headers_file, topics_file, .. } = self;
+        [url_file, token_file, keys_file, headers_file, topics_file].into_iter().flatten()
+    }
+
+    /// # Errors
+    ///
+    /// If the endpoint has no `url_file`, which [`check`] allows only for the Slack app.
+    pub fn required_url_file(&self) -> anyhow::Result<&Path> {
+        self.url_file.as_deref().context("needs url_file")
+    }
+
     /// Resolves the paths relative to `dir`.
     pub fn resolve_paths(self, dir: &Path) -> Self {
-        let url_file = dir.join(self.url_file);
-        let headers_file = self.headers_file.map(|file| dir.join(file));
         Self {
-            url_file,
-            headers_file,
+            url_file: self.url_file.map(|file| dir.join(file)),
+            token_file: self.token_file.map(|file| dir.join(file)),
+            headers_file: self.headers_file.map(|file| dir.join(file)),
             topics_file: self.topics_file.map(|file| dir.join(file)),
             keys_file: self.keys_file.map(|file| dir.join(file)),
             ..self
@@ -105,6 +135,8 @@ impl NotifyConfig {
     }
 
     fn check(&self) -> Result<(), &'static str> {
+        self.check_destination()?;
+
         let is_mail = self.kind == EndpointKind::Email;
         match (self.kind, &self.keys_file) {
             (EndpointKind::Webhook, None) => return Err("needs keys_file, to sign the events"),
@@ -147,6 +179,36 @@ impl NotifyConfig {
             _ => Err("has from or to, which are for e-mail"),
         }
     }
+
+    fn check_destination(&self) -> Result<(), &'static str> {
+        if self.kind != EndpointKind::SlackApp {
+            let has_app_key = self.token_file.is_some()
+                || self.api_url.is_some()
+                || self.channel.is_some()
+                || self.direct_messages;
+            if has_app_key {
+                return Err("has token_file, api_url, channel or direct_messages, which need \
+                    kind = \"slack-app\"");
+            }
+            return if self.url_file.is_some() { Ok(()) } else { Err("needs url_file") };
+        }
+
+        if self.url_file.is_some() {
+            return Err("has url_file, but the Slack app takes token_file");
+        }
+        if self.token_file.is_none() {
+            return Err("needs token_file, with the app's bot token");
+        }
+        match (&self.channel, self.direct_messages) {
+            (Some(channel), false) if is_channel_id(channel) => Ok(()),
+            (Some(_), false) => Err("needs the channel's ID, such as C0123ABCD, not its name"),
+            (None, true) if self.events.is_none() => Ok(()),
+            (None, true) => Err("has events, but direct messages follow each request to its end"),
+            (Some(_), true) | (None, false) => {
+                Err("needs either channel or direct_messages = true; for both, add two endpoints")
+            }
+        }
+    }
 }
 
 /// Checks all endpoints. Their names must differ, since their cursors are keyed by name.
@@ -172,6 +234,13 @@ pub fn check(endpoints: &[NotifyConfig]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Older private channels have ids that start with `G`.
+fn is_channel_id(text: &str) -> bool {
+    text.starts_with(['C', 'G'])
+        && text.len() >= 9
+        && text.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit())
+}
+
 fn is_name_char(c: char) -> bool {
     c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_'
 }
@@ -184,6 +253,8 @@ mod tests {
         "name = \"audit\"\nkind = \"webhook\"\nurl_file = \"url\"\nkeys_file = \"keys\"\n";
     const MAIL: &str = "name = \"mail\"\nkind = \"email\"\nurl_file = \"url\"\n\
         from = \"Approvals <approvals@example.com>\"\nto = [\"alice@example.com\"]\n";
+
+    const APP: &str = "name = 'app'\nkind = 'slack-app'\ntoken_file = 'bot'\n";
 
     fn endpoint(text: &str) -> Result<NotifyConfig, toml::de::Error> {
         toml::from_str(text)
@@ -215,6 +286,8 @@ mod tests {
     fn each_kind_has_its_own_keys() {
         assert_eq!(checked(WEBHOOK), Ok(()));
         assert_eq!(checked(MAIL), Ok(()));
+        assert_eq!(checked(&format!("{APP}channel = 'C0123ABCD'")), Ok(()));
+        assert_eq!(checked(&format!("{APP}direct_messages = true")), Ok(()));
 
         for (text, why) in [
             (WEBHOOK.replace("keys_file = \"keys\"\n", ""), "needs keys_file"),
@@ -228,6 +301,14 @@ mod tests {
             (MAIL.replace("alice@example.com", "alice"), "invalid"),
             (WEBHOOK.replace("audit", "Audit log"), "a name must have"),
             (WEBHOOK.replace("url_file", "url"), "unknown field"),
+            (WEBHOOK.replace("url_file = \"url\"\n", ""), "needs url_file"),
+            (format!("{MAIL}channel = 'C0123ABCD'"), "slack-app"),
+            (APP.to_owned(), "either channel or direct_messages"),
+            (format!("{APP}channel = 'C0123ABCD'\ndirect_messages = true"), "either channel"),
+            (format!("{APP}channel = '#payments'"), "not its name"),
+            (format!("{APP}direct_messages = true\nevents = ['DENIED']"), "has events"),
+            (format!("{APP}api_url = 'http://slack.example'"), "must be an https url"),
+            (APP.replace("token_file", "url_file"), "takes token_file"),
         ] {
             let error = checked(&text).expect_err(why);
             assert!(error.to_lowercase().contains(why), "{error}");

@@ -14,6 +14,8 @@ pub struct Delays {
     pub batch_window: Duration,
     /// The usual interval between two digests, because people mute a phone that rings more often.
     pub message_interval: Duration,
+    /// The time between two of the Slack app's posts to one channel. Slack allows one a second.
+    pub post_interval: Duration,
     /// The delay after the first failure. It doubles with each further one.
     pub first_retry: Duration,
 }
@@ -25,6 +27,7 @@ impl Default for Delays {
             max_read_duration: Duration::from_secs(1),
             batch_window: Duration::from_secs(2),
             message_interval: Duration::from_secs(30),
+            post_interval: Duration::from_secs(1),
             first_retry: Duration::from_secs(1),
         }
     }

@@ -9,7 +9,7 @@ use approval_service::{
 };
 use backon::{BackoffBuilder, ExponentialBuilder};
 use jiff::Timestamp;
-use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url, header};
 
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -136,11 +136,18 @@ impl fmt::Debug for ReceiverUrl {
     }
 }
 
-/// Sends a request. Any status other than 2xx is a failure. That includes redirects, because only
-/// the configured URL may be contacted.
+/// Sends a request, and [checks](check) its response.
 pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
-    let response = request.send().await;
-    let response = response.map_err(|error| SendError::retryable(describe(error.without_url())))?;
+    check(&response_to(request).await?)
+}
+
+pub(super) async fn response_to(request: RequestBuilder) -> Result<Response, SendError> {
+    request.send().await.map_err(|error| SendError::retryable(describe(error.without_url())))
+}
+
+/// Any status other than 2xx is a failure. That includes redirects, because only the configured URL
+/// may be contacted.
+pub(super) fn check(response: &Response) -> Result<(), SendError> {
     let status = response.status();
     // The body is omitted, because it can contain the URL.
     let why = format!("the receiver returned {status}");

@@ -20,6 +20,7 @@ use approval_service::{
     },
     proto,
 };
+use approval_slack_api::WebApi;
 use reqwest::header::HeaderMap;
 
 use super::{
@@ -28,7 +29,9 @@ use super::{
         email::Mailer,
         message::Message,
         ntfy::Topic,
-        slack, teams,
+        slack,
+        slack_app::SlackApp,
+        teams,
         webhook::{Webhook, parse_headers},
     },
     recipient::Recipient,
@@ -64,6 +67,7 @@ pub(super) enum Receiver {
 #[derive(Debug)]
 pub(super) enum Channel {
     Slack(ReceiverUrl),
+    SlackApp(SlackApp),
     Teams(ReceiverUrl),
     Ntfy(Topic),
     Email(Mailer),
@@ -216,11 +220,17 @@ impl Endpoint {
 
     /// Whether a stop affects the endpoint's workspaces. `stops` is from [`Self::stop_filter`].
     pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent, stops: &StopFilter) -> bool {
-        stops.matches(logged.entry.workspace_id(), self.covers(&logged.path))
+        !self.sends_direct_messages()
+            && stops.matches(logged.entry.workspace_id(), self.covers(&logged.path))
     }
 
-    /// Sends a test message.
-    pub async fn test(&self) -> Result<(), SendError> {
+    /// Whether the endpoint writes to each request's owner. Stops and passkeys have none.
+    pub(super) fn sends_direct_messages(&self) -> bool {
+        matches!(&self.receiver, Receiver::People(Channel::SlackApp(app)) if app.channel().is_none())
+    }
+
+    /// Sends a test message. Direct messages need the `address` of a Slack member.
+    pub async fn test(&self, address: Option<&str>) -> Result<(), SendError> {
         match &self.receiver {
             Receiver::Webhook(webhook) => {
                 // It has no type, so that no receiver acts on it.
@@ -229,6 +239,7 @@ impl Endpoint {
                 let json = proto::line(&event).map_err(SendError::retryable)?;
                 webhook.send(&format!("test-{}", uuid::Uuid::new_v4()), &json).await
             }
+            Receiver::People(Channel::SlackApp(app)) => app.test(&self.name, address).await,
             Receiver::People(channel) => channel.send(&Message::test(&self.name)).await,
         }
     }
@@ -237,12 +248,22 @@ impl Endpoint {
 impl Channel {
     /// Whether it is a shared chat, which should also be notified when a request is decided.
     pub(super) fn is_chat(&self) -> bool {
-        matches!(self, Self::Slack(_) | Self::Teams(_))
+        match self {
+            Self::Slack(_) | Self::Teams(_) => true,
+            Self::SlackApp(app) => app.channel().is_some(),
+            Self::Ntfy(_) | Self::Email(_) => false,
+        }
+    }
+
+    /// Whether the table `announcements` records its messages, so that they can be corrected.
+    pub(super) fn has_announcements(&self) -> bool {
+        !matches!(self, Self::Email(_))
     }
 
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         match self {
             Self::Slack(channel) => slack::send(channel, message).await,
+            Self::SlackApp(app) => app.send(message).await,
             Self::Teams(channel) => teams::send(channel, message).await,
             Self::Ntfy(topic) => topic.send(message).await,
             Self::Email(mailer) => mailer.send(message).await,
@@ -251,11 +272,15 @@ impl Channel {
 }
 
 fn receiver(config: &NotifyConfig) -> Result<Receiver> {
-    let url = read(&config.url_file, "url_file")?;
+    let url = match &config.url_file {
+        Some(file) => read(file, "url_file")?,
+        None => String::new(),
+    };
     let url = url.trim();
 
     let receiver = match config.kind {
         EndpointKind::Webhook => return webhook(config, url).map(Receiver::Webhook),
+        EndpointKind::SlackApp => return slack_app(config).map(Receiver::People),
         EndpointKind::Slack => ReceiverUrl::parse(url).map(Channel::Slack),
         EndpointKind::Teams => ReceiverUrl::parse(url).map(Channel::Teams),
         EndpointKind::Ntfy => ReceiverUrl::parse(url).and_then(Topic::new).map(Channel::Ntfy),
@@ -266,6 +291,13 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
         }
     };
     receiver.map(Receiver::People).context("url_file")
+}
+
+fn slack_app(config: &NotifyConfig) -> Result<Channel> {
+    let token_file = config.token_file.as_deref().context("needs token_file")?;
+    let api_url = config.api_url.clone().unwrap_or_default();
+    let api = WebApi::new(&api_url, token_file).context("token_file")?;
+    Ok(Channel::SlackApp(SlackApp::new(api, config.channel.clone())))
 }
 
 fn webhook(config: &NotifyConfig, url: &str) -> Result<Webhook> {

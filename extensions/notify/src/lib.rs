@@ -44,6 +44,7 @@ use coverage::CoverageCheck;
 pub use delays::Delays;
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
+use endpoint::{Channel, Receiver};
 pub use routing::routing_warnings;
 pub use topics::EndpointGroup;
 use worker::{EndpointMetrics, EndpointWorker};
@@ -113,7 +114,7 @@ impl Notifier {
     }
 
     /// Starts and stops workers whenever a reload changes the group's topics. The others keep
-    /// running, because only they know which notifications they have to clear.
+    /// running.
     async fn run_group(&self, mut group: EndpointGroup) {
         let mut reloads = self.policy.clone();
         let team = watch::Sender::default();
@@ -147,11 +148,14 @@ impl Notifier {
 
     fn worker(
         &self,
-        endpoint: Endpoint,
+        mut endpoint: Endpoint,
         team: watch::Receiver<Vec<OnBehalfOf>>,
         start: Instant,
         draining: CancellationToken,
     ) -> EndpointWorker {
+        if let Receiver::People(Channel::SlackApp(app)) = &mut endpoint.receiver {
+            app.post_interval = self.delays.post_interval;
+        }
         EndpointWorker {
             metrics: EndpointMetrics::new(&endpoint.name),
             outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),

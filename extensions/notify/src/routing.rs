@@ -12,7 +12,7 @@ use approval_api::{
 use approval_core::approval::{EntryKind, EventKind};
 use approval_policy::{CaseTerms, Policy, UnlistedActions, groups_in};
 
-use crate::config::{EndpointKind, NotifyConfig};
+use crate::config::NotifyConfig;
 
 /// Stands for the tenants that only the endpoints with `namespaces = ["*"]` follow.
 const OTHER_NAMESPACE: &str = "some-other-namespace";
@@ -170,7 +170,7 @@ fn is_silenced(kind: &RequestKind<'_>, namespace: &Namespace, endpoints: &[Notif
     let filters: Vec<RequestFilter> = endpoints
         .iter()
         .filter(|endpoint| {
-            endpoint.kind != EndpointKind::Webhook
+            endpoint.is_for_approvers()
                 && endpoint.namespaces.selects(namespace)
                 && endpoint.selected_events().selects(&EntryKind::Approval(EventKind::Requested))
         })

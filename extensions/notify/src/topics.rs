@@ -87,7 +87,7 @@ impl EndpointGroup {
 }
 
 fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Vec<Endpoint>> {
-    let server = read(&config.url_file, "url_file")?;
+    let server = read(config.required_url_file()?, "url_file")?;
     let mut endpoints = Vec::new();
     for TopicEntry { person, topic } in topics {
         // A person who is removed would still read a shared topic.
@@ -137,8 +137,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let text = "name = \"phone\"\nkind = \"ntfy\"\nurl_file = \"url\"";
         let mut config: NotifyConfig = toml::from_str(text).unwrap();
-        config.url_file = dir.path().join("url");
-        fs::write(&config.url_file, server).unwrap();
+        config.url_file = Some(dir.path().join("url"));
+        fs::write(dir.path().join("url"), server).unwrap();
         let entry = |name, topic: &str| TopicEntry { person: person(name), topic: topic.into() };
         personal_endpoints(&config, &[entry("alice", topics[0]), entry("bob", topics[1])])
     }

@@ -123,7 +123,7 @@ impl Installation {
         let mut files: BTreeMap<PathBuf, Vec<Url>> = BTreeMap::new();
         for endpoint in &self.config.notify {
             let Some(file) = &endpoint.topics_file else { continue };
-            let server = Url::parse(text_file::read(&endpoint.url_file)?.trim())?;
+            let server = Url::parse(text_file::read(endpoint.required_url_file()?)?.trim())?;
             files.entry(fs::canonicalize(file)?).or_default().push(server);
         }
         Ok(files)

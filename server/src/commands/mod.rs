@@ -179,6 +179,9 @@ enum NotifyCommand {
     Test {
         /// The name of the endpoint.
         name: String,
+        /// For direct messages in Slack: the e-mail address of the member who gets the test.
+        #[arg(long, value_name = "ADDRESS")]
+        to: Option<String>,
     },
     /// Replay events to an endpoint. Without --from, retry the next event now, even if the receiver
     /// refused it.
@@ -280,7 +283,9 @@ pub fn main() -> ExitCode {
                 (outcome, _) => outcome.unwrap_or_else(report_error),
             };
         }
-        Command::Notify(NotifyCommand::Test { name }) => in_runtime(notify::test(&config, &name)),
+        Command::Notify(NotifyCommand::Test { name, to }) => {
+            in_runtime(notify::test(&config, &name, to.as_deref()))
+        }
         Command::Notify(NotifyCommand::Replay { name, from, namespace }) => {
             in_runtime(notify::replay(&config, &name, namespace, from))
         }

@@ -12,15 +12,21 @@ use approval_store::{Store, endpoints::AbandonedBacklog, log::Position};
 
 use crate::{commands::open_store::open_store, config::Config};
 
-pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
+pub(super) async fn test(config: &Path, name: &str, to: Option<&str>) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let endpoint = endpoint(&config, name)?;
+    match (endpoint.direct_messages, to) {
+        (true, None) => bail!("{name} sends direct messages; pass --to with your address in Slack"),
+        (false, Some(_)) => bail!("--to is for direct messages, which {name} does not send"),
+        (true, Some(_)) | (false, None) => {}
+    }
+
     let receivers = EndpointGroup::read(endpoint)?.endpoints;
     if receivers.is_empty() {
         bail!("{name} notifies nobody, because its topics_file has no topics");
     }
     for one in receivers {
-        let sent = one.test().await;
+        let sent = one.test(to).await;
         sent.map_err(|failure| anyhow!("{} did not accept the message: {failure}", one.name))?;
     }
     if endpoint.kind == EndpointKind::Teams {
@@ -29,6 +35,8 @@ pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
             "{name} accepted a test message; look for it in the channel, or else in the \
              workflow's run history"
         );
+    } else if endpoint.kind == EndpointKind::SlackApp {
+        print_line!("sent a test message to {name}, and updated it");
     } else {
         print_line!("sent a test message to {name}");
     }

@@ -225,10 +225,7 @@ impl Config {
         }
         files.extend(self.proxy.redaction_key_file.clone());
         files.extend(self.inbox.as_ref().and_then(|inbox| inbox.client_secret_file.clone()));
-        for NotifyConfig { url_file, keys_file, headers_file, .. } in self.notify.iter().cloned() {
-            files.extend([url_file].into_iter().chain(keys_file).chain(headers_file));
-        }
-        files.extend(self.notify.iter().filter_map(|endpoint| endpoint.topics_file.clone()));
+        files.extend(self.notify.iter().flat_map(NotifyConfig::files).cloned());
         files.extend(self.evidence.as_ref().map(|evidence| evidence.key_file.clone()));
         files
     }

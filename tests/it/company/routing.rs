@@ -56,7 +56,7 @@ async fn each_team_hears_only_of_its_own_requests_and_of_stops() {
     company.caller(SOFIA).await.approve(&granted).await;
     messages_until(&mut security, "Approved: Grant").await;
     company.database.set_clock_offset("61 minutes").await;
-    let reminders = messages_until(&mut security, "Still waiting").await;
+    let reminders = messages_until(&mut security, "Undecided after").await;
     assert!(!reminders.contains("Refund") && !reminders.contains("Deploy"), "{reminders}");
     company.caller(DANA).await.stop("platform", "").await.unwrap();
     messages_until(&mut security, "Stopped").await;

@@ -243,6 +243,8 @@ impl Scene {
             let shown = expiry.as_ref().unwrap().strftime(format).to_string();
             text = text.replace(&shown, "EXPIRE-TIME");
         }
+        let age = Regex::new(r"after 6\d min").unwrap();
+        let text = age.replace_all(&text, "after AGE");
         let other_time = r"\d{4}-\d\d-\d\d[ T][\d:]+(Z| UTC)?|\d+ \w+ \d{4}, \d\d:\d\d UTC";
         Regex::new(other_time).unwrap().replace_all(&text, "TIME").into_owned()
     }
@@ -259,7 +261,7 @@ async fn security_is_missing() -> String {
     scene.read_page().await;
     scene.read_show().await;
     scene.read_pending().await;
-    scene.read_chat("Another approval needed").await;
+    scene.read_chat("Partly approved").await;
     scene.read_refused_approve(5).await;
     scene.read_retry().await;
     scene.finish().await

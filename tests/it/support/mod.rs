@@ -1,5 +1,6 @@
 //! Helpers that more than one group of tests uses. Most tests start with [`fixture::Fixture`].
 
+pub mod announcements;
 pub mod certificates;
 pub mod database;
 pub mod documents;

@@ -23,6 +23,7 @@ pub const SHORT_DELAYS: Delays = Delays {
     max_read_duration: Duration::from_secs(1),
     batch_window: Duration::from_millis(100),
     message_interval: Duration::from_hours(1),
+    post_interval: Duration::from_millis(10),
     first_retry: Duration::from_millis(200),
 };
 

@@ -346,6 +346,12 @@ impl TestServer {
         Caller::new(self.address, subject).await
     }
 
+    /// Ends the server wherever it is, without draining.
+    pub async fn kill(self) {
+        self.running.abort();
+        assert!(self.running.await.is_err_and(|error| error.is_cancelled()));
+    }
+
     /// Asks the server to stop and waits until it has drained.
     pub async fn drain(self) -> Drained {
         self.stop.cancel();

@@ -8,6 +8,7 @@ const MASKS: &[(&str, &str)] = &[
     (r"\b[0-9a-f]{8}\b", "SHORT-ID"),
     (r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME"),
     (r"(today|yesterday|tomorrow) \d\d:\d\d", "DAY TIME"),
+    (r"\d{1,2} [A-Z][a-z]{2} \d{4}, \d\d:\d\d UTC", "DATE TIME UTC"),
     (r"127\.0\.0\.1:\d+", "ADDRESS"),
     (r"\x1b", "<ESC>"),
 ];

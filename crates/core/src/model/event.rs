@@ -36,7 +36,7 @@ macro_rules! event_kinds {
                 after == to && before.map_or(from.is_empty(), |before| from.contains(&before))
             }
 
-            /// The heading of a notification about it.
+            /// The heading of a notification about it. It says what happened, so it stays true.
             pub fn heading(self) -> &'static str {
                 match self {
                     $(Self::$kind => $heading),+
@@ -55,11 +55,11 @@ macro_rules! event_kinds {
 
 event_kinds! {
     Requested: [] -> Pending,
-        "Approval needed", "requested an approval";
+        "Approval requested", "requested an approval";
     Escalated: [Pending] -> Pending,
-        "Approval needed", "asked the approvers";
+        "Approval requested", "asked the approvers";
     Reviewed: [Pending] -> Pending,
-        "Another approval needed", "approved; more approvers were needed";
+        "Partly approved", "approved; more approvers were needed";
     Approved: [Pending] -> Approved,
         "Approved", "approved; the quorum was reached";
     Denied: [Pending] -> Denied,
@@ -83,7 +83,7 @@ event_kinds! {
     MarkedStale: [Pending] -> Pending,
         "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
     VerdictVoided: [Pending] -> Pending,
-        "Approval needed again", "voided a verdict";
+        "Verdict voided", "voided a verdict";
 }
 
 impl EventKind {

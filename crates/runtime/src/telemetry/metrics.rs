@@ -75,6 +75,7 @@ pub struct Metrics {
     pub pending_oldest: Gauge,
     pub notify_attempts: IntCounterVec,
     pub notify_waiting_since: IntGaugeVec,
+    pub notify_skipped_direct_messages: IntCounterVec,
     pub notify_lost_cursors: IntCounterVec,
     pub notify_missed_recipients: IntCounterVec,
     pub notify_uncovered_requests: IntCounter,
@@ -248,6 +249,12 @@ impl Metrics {
                 "Time of the endpoint's oldest undelivered event, as Unix time; 0 if there is \
                  none",
                 &["endpoint"]
+            )?,
+            notify_skipped_direct_messages: register_int_counter_vec!(
+                "approval_authority_notify_skipped_direct_messages_total",
+                "Direct messages in Slack that were not sent, because the recipient is unreachable \
+                 or a limit was reached",
+                &["endpoint", "reason"]
             )?,
             notify_lost_cursors: register_int_counter_vec!(
                 "approval_authority_notify_lost_cursors_total",

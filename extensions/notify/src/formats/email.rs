@@ -5,7 +5,6 @@ use std::{fmt, time::Duration};
 use anyhow::{Result, bail};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_service::urls::is_loopback;
-use jiff::Timestamp;
 use lettre::{
     AsyncSmtpTransport, AsyncTransport, Tokio1Executor,
     address::Envelope,
@@ -29,8 +28,6 @@ use crate::delivery::{SEND_TIMEOUT, SendError, parse_url};
 const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 
 const STYLE: Style = Style {
-    // A mail may be read days later.
-    expiry: |approval, _| approval_display::deadline(approval),
     escape: escape_plain_text,
     link: |url| Some(url.to_owned()),
     is_within_limit: |text| text.len() <= 20_000,
@@ -99,7 +96,7 @@ impl Mailer {
     /// Sends a message to all addresses. If the server refuses some of them, even temporarily, the
     /// others still get it, and the message counts as delivered.
     pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
-        let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
+        let mail = self.mail(message).map_err(SendError::retryable)?;
         match self.deliver(mail.envelope(), &mail).await {
             // The library gives up at the first refused recipient, and does not say which it was.
             Err(Failure::Smtp(error)) if is_refusal(&error) && self.to.len() > 1 => {
@@ -161,11 +158,7 @@ impl Mailer {
         }
     }
 
-    fn mail(
-        &self,
-        message: &Message,
-        now: Timestamp,
-    ) -> Result<lettre::Message, lettre::error::Error> {
+    fn mail(&self, message: &Message) -> Result<lettre::Message, lettre::error::Error> {
         // Suppresses out-of-office replies (RFC 3834).
         let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
         let automatic = HeaderValue::new(automatic, "auto-generated".to_owned());
@@ -187,7 +180,7 @@ impl Mailer {
             mail = mail.to(recipient.clone());
         }
 
-        let mut body = message.text(now, &STYLE) + "\n";
+        let mut body = message.text(&STYLE) + "\n";
         if message.sections.iter().any(Section::is_pending) {
             body += "\nReplying to this mail does not approve or deny anything.\n";
         }

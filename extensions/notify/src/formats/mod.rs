@@ -5,5 +5,6 @@ mod escape;
 pub(crate) mod message;
 pub(crate) mod ntfy;
 pub(crate) mod slack;
+pub(crate) mod slack_app;
 pub(crate) mod teams;
 pub(crate) mod webhook;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::{Context, Result};
-use jiff::Timestamp;
+use reqwest::StatusCode;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -21,7 +21,6 @@ const MAX_PRIORITY: u8 = 5;
 
 /// The link is in a button.
 const STYLE: Style = Style {
-    expiry: approval_display::time_left,
     escape: escape_plain_text,
     link: |_| None,
     is_within_limit: |text| text.len() < MAX_MESSAGE_BYTES,
@@ -63,18 +62,24 @@ impl Topic {
     }
 
     pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
-        let body = self.body(message, Timestamp::now());
+        let body = self.body(message);
         delivery::send(self.server.post(body.to_string().into())).await
     }
 
-    /// Dismisses a notification on all phones. Servers before 2.16 respond with 404.
+    /// Dismisses a notification on all phones. It also succeeds if the server never will, such as
+    /// one before 2.16, which responds with 404.
     pub(crate) async fn clear(&self, sequence_id: Uuid) -> Result<(), SendError> {
-        delivery::send(self.server.put(&format!("{}/{sequence_id}/clear", self.name))).await
+        let request = self.server.put(&format!("{}/{sequence_id}/clear", self.name));
+        let response = delivery::response_to(request).await?;
+        let status = response.status();
+        let is_temporary =
+            [StatusCode::UNAUTHORIZED, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+        if status.is_client_error() && !is_temporary { Ok(()) } else { delivery::check(&response) }
     }
 
-    fn body(&self, message: &Message, now: Timestamp) -> serde_json::Value {
+    fn body(&self, message: &Message) -> serde_json::Value {
         let subject = STYLE.line(&message.subject);
-        let text = message.text(now, &STYLE);
+        let text = message.text(&STYLE);
         let mut body = match text.trim_end() {
             // With an empty message, ntfy would insert a default text.
             "" => json!({"topic": self.name, "message": subject}),

@@ -1,6 +1,5 @@
 //! Slack's incoming webhooks, which Mattermost and others understand too.
 
-use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
@@ -15,7 +14,6 @@ const MAX_SECTION_CHARS: usize = 3_000;
 /// For the block. Requester input is shown as code, in which Slack parses no formatting. It finds
 /// no links or mentions there either, because the block is `verbatim`.
 const STYLE: Style = Style {
-    expiry: approval_display::time_left,
     escape: |text, max_bytes| format!("`{}`", escape_and_truncate(text, max_bytes, escape)),
     link: |url| Some(format!("<{url}|Open>")),
     // Leave room for the subject.
@@ -54,24 +52,29 @@ fn escape_for_markdown(c: char) -> Option<&'static str> {
 }
 
 pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
-    delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
+    delivery::send(channel.post(body(message).to_string().into())).await
 }
 
 /// Slack shows the block and uses the text for the notification. Mattermost shows the text.
-fn body(message: &Message, now: Timestamp) -> serde_json::Value {
-    let section = json!({"type": "mrkdwn", "text": text(message, now, &STYLE), "verbatim": true});
+fn body(message: &Message) -> serde_json::Value {
     json!({
-        "text": text(message, now, &MARKDOWN_STYLE),
-        "blocks": [{"type": "section", "text": section}],
+        "text": text(message, &MARKDOWN_STYLE),
+        "blocks": [section(message)],
         // Slack could find a requester's domain name in the text, and show a preview.
         "unfurl_links": false,
         "unfurl_media": false,
     })
 }
 
-fn text(message: &Message, now: Timestamp, style: &Style) -> String {
+/// The block with a message's text.
+pub(super) fn section(message: &Message) -> serde_json::Value {
+    let text = json!({"type": "mrkdwn", "text": text(message, &STYLE), "verbatim": true});
+    json!({"type": "section", "text": text})
+}
+
+fn text(message: &Message, style: &Style) -> String {
     let subject = style.line(&message.subject);
     // A chat has no priorities. A mention notifies all members of the channel.
     let alarm = if message.is_severe { "<!channel> :rotating_light: " } else { "" };
-    format!("{alarm}{subject}\n{}", message.text(now, style)).trim_end().to_owned()
+    format!("{alarm}{subject}\n{}", message.text(style)).trim_end().to_owned()
 }

@@ -3,7 +3,6 @@
 //! All text is in `TextRun`s, which show it literally. A `TextBlock` or a `FactSet` would read it
 //! as Markdown, and show `rm -rf build/*/tmp/*` as `rm -rf build//tmp/`.
 
-use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{
@@ -27,24 +26,23 @@ const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
 /// The link is in a button.
 const STYLE: Style = Style {
-    expiry: approval_display::time_left,
     escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
     link: |_| None,
     is_within_limit: |text| Value::from(blocks(text)).to_string().len() <= MAX_TEXT_BYTES,
 };
 
 pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
-    delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
+    delivery::send(channel.post(body(message).to_string().into())).await
 }
 
-fn body(message: &Message, now: Timestamp) -> Value {
+fn body(message: &Message) -> Value {
     let mut style = json!({"weight": "Bolder"});
     if message.is_severe {
         style["color"] = "Attention".into();
     }
     let subject = runs(&STYLE.line(&message.subject), &style);
     let mut body = vec![json!({"type": "RichTextBlock", "inlines": subject})];
-    body.extend(blocks(&message.text(now, &STYLE)));
+    body.extend(blocks(&message.text(&STYLE)));
 
     // A webhook cannot tell us who pressed a button, so the card only links to the page.
     let actions = match &message.link {

@@ -4,9 +4,9 @@
 //! | module | content |
 //! |---|---|
 //! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
-//! | `digest` | batches events into digests for people |
+//! | `digest` | batches events into digests for people, or posts them through the Slack app |
 //! | `sections` | reads what a message says about each event |
-//! | `announced`, `follow_ups` | tell a chat what became of a request, and clear ntfy notifications |
+//! | `corrections` | follows up in chats, clears ntfy notifications, and updates Slack messages |
 //! | `stop_queue` | the order in which people are notified of stops |
 //! | `new_passkeys` | announces each new passkey |
 //! | `source` | keeps erased data out of unsent messages |
@@ -43,10 +43,9 @@ use super::{
     endpoint::{Endpoint, Receiver},
 };
 
-mod announced;
 mod blocking;
+mod corrections;
 mod digest;
-mod follow_ups;
 mod new_passkeys;
 mod schedule;
 mod sections;
@@ -137,9 +136,10 @@ impl EndpointWorker {
                 }
             }
         };
+        let announces_passkeys = self.has_passkeys && !endpoint.sends_direct_messages();
         let done = tokio::select! {
             done = deliver => done,
-            never = self.announce_passkeys(), if self.has_passkeys => match never {},
+            never = self.announce_passkeys(), if announces_passkeys => match never {},
             cause = self.renew_lease(&lease) => {
                 tracing::warn!(endpoint = endpoint.name, cause, "lost the endpoint's lease");
                 return Ok(());
@@ -217,20 +217,23 @@ impl EndpointWorker {
     }
 
     /// Makes one attempt to send. After a failure, returns the delay before the next one.
-    pub(super) async fn attempt(
+    pub(super) async fn attempt<T>(
         &self,
         backoff: &mut Backoff,
-        sending: impl Future<Output = Result<(), SendError>>,
-    ) -> Result<(), Duration> {
-        let Err(failure) = sending.await else {
-            *backoff = Backoff::default();
-            self.metrics.delivered.inc();
-            self.outage.record_success();
-            return Ok(());
-        };
+        sending: impl Future<Output = Result<T, SendError>>,
+    ) -> Result<T, Duration> {
+        let response = sending.await.map_err(|failure| self.record_failure(backoff, &failure))?;
+        *backoff = Backoff::default();
+        self.metrics.delivered.inc();
+        self.outage.record_success();
+        Ok(response)
+    }
+
+    /// Returns the delay before the next attempt.
+    pub(super) fn record_failure(&self, backoff: &mut Backoff, failure: &SendError) -> Duration {
         self.metrics.failed.inc();
-        self.record_outage(&failure, &failure.to_string());
-        Err(backoff.next_delay(&failure, self.delays.first_retry))
+        self.record_outage(failure, &failure.to_string());
+        backoff.next_delay(failure, self.delays.first_retry)
     }
 
     pub(super) fn record_outage(&self, failure: &SendError, why: &str) {

@@ -9,9 +9,10 @@ use approval_core::{
     error::Error,
 };
 use approval_service::{extension::deliveries::LoggedEvent, proto::notices::Background};
+use approval_slack_api::ReviewTarget;
 
 use super::EndpointWorker;
-use crate::formats::message::Section;
+use crate::formats::message::{Message, Section};
 
 /// An event, and the log entry that contains it.
 pub(super) type ApprovalEvent<'a> = (&'a Event, &'a LoggedEvent);
@@ -78,6 +79,26 @@ impl EndpointWorker {
             ));
         }
         Ok(sections)
+    }
+
+    /// The Slack app's message about a request as it is after an event, and its *Review* button.
+    pub(super) async fn own_message(
+        &self,
+        logged: &LoggedEvent,
+        is_direct: bool,
+    ) -> Result<(Message, Option<ReviewTarget>), Error> {
+        let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+        if is_direct {
+            let policy = self.policy.get();
+            let public_url = self.public_url.as_ref();
+            return Ok((Message::direct(event, &logged.annotations, &policy, public_url), None));
+        }
+
+        let section = self.sections(&[(event, logged)]).await?.remove(0);
+        let (namespace, id) = event.approval.key();
+        let has_button = self.has_review_button && section.is_pending();
+        let review = if has_button { Some(ReviewTarget { namespace, id }) } else { None };
+        Ok((Message::of_current_state(section, event), review))
     }
 
     /// Like [`Self::sections`], for follow-ups.

@@ -99,7 +99,7 @@ async fn backlog_delays_its_own_requests_only_for_the_message_interval() {
 
     let delays = Delays { message_interval: Duration::ZERO, ..DELAYS };
     let _notifier = backlog.start_notifier(delays).await;
-    backlog.assert_next_message_has("requests are waiting").await;
+    backlog.assert_next_message_has("requests for approval").await;
 }
 
 #[tokio::test]

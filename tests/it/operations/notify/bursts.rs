@@ -37,7 +37,7 @@ async fn burst_of_nested_lists_is_announced_in_one_message_with_the_lease_intact
 
     let server = endpoint.server(&database.url).await;
     let text = receiver.next().await.json().to_string();
-    assert!(text.contains(&format!("{REQUESTS} requests are waiting")), "{text}");
+    assert!(text.contains(&format!("{REQUESTS} requests for approval")), "{text}");
     assert!(text.contains("Too large to compare"), "{text}");
 
     let log = server.stop().await;

@@ -93,7 +93,7 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
     chat.alice.approve(&second).await;
 
     let (third, text) = chat.request("w3").await;
-    assert!(text.starts_with("`Approval needed: Delete workspace w3`"), "{text}");
+    assert!(text.starts_with("`Approval requested: Delete workspace w3`"), "{text}");
     let approved =
         format!("Earlier requests: `{} Approved: Delete workspace w2`", short_id(&second));
     assert!(text.ends_with(&approved), "{text}");
@@ -102,12 +102,15 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
     chat.alice.approve(&third).await;
     chat.backend.require("w3", "delete_workspace").await;
     let (fourth, text) = chat.request("w3").await;
-    assert!(text.starts_with("`Approval needed") && !text.contains("Approved"), "{text}");
+    assert!(text.starts_with("`Approval requested") && !text.contains("Approved"), "{text}");
+    let used = format!("`{}, a similar request: approved and used`", short_id(&third));
+    assert!(text.ends_with(&used), "{text}");
 
     chat.alice.approve(&fourth).await;
     chat.alice.revoke(&fourth, "a mistake").await.unwrap();
     let (_, text) = chat.request("w3").await;
-    let revoked = format!("Earlier request {} revoked: Delete workspace w3`", short_id(&fourth));
+    let revoked =
+        format!("`{}, a similar request: nothing ran (approval revoked)`", short_id(&fourth));
     assert!(text.ends_with(&revoked), "{text}");
     assert!(text.contains("An approver revoked") && !text.contains("a mistake"), "{text}");
 }
@@ -123,7 +126,7 @@ async fn hanging_follow_up_does_not_delay_a_request() {
     let request = chat.receiver.next().await;
     // The follow-up would time out after 15 s.
     assert!(request.time - follow_up.time < Duration::from_secs(14));
-    assert!(request.json()["text"].to_string().contains("Approval needed: Delete workspace w2"));
+    assert!(request.json()["text"].to_string().contains("Approval requested: Delete workspace w2"));
 }
 
 #[tokio::test]
@@ -133,7 +136,7 @@ async fn titles_have_the_name_of_a_workspace_with_a_uuid() {
     let mut chat = Chat::new().await;
     chat.admin.put_named(workspace, "", "Payments").await;
     let (held, text) = chat.request(workspace).await;
-    assert!(text.starts_with(&format!("`Approval needed: {title}`")), "{text}");
+    assert!(text.starts_with(&format!("`Approval requested: {title}`")), "{text}");
     chat.alice.approve(&held).await;
     let text = chat.next_text().await;
     assert!(text.starts_with(&format!("`Approved: {title}`")), "{text}");

@@ -72,7 +72,7 @@ async fn long_reason_is_truncated_for_ntfy() {
     let message = phone.next().await;
     assert_eq!(message.status, StatusCode::OK);
     let text = message.json()["message"].as_str().unwrap().to_owned();
-    assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
+    assert!(text.contains("\n> 拆") && text.ends_with(" UTC"), "{text}");
 }
 
 #[tokio::test]
@@ -96,7 +96,11 @@ async fn rate_limit_or_refused_token_never_changes_the_message() {
         for expected in failures.into_iter().chain([StatusCode::OK]) {
             let attempt = phone.next().await;
             assert_eq!(attempt.status, expected);
-            assert_eq!(attempt.json()["title"], "Approval needed: Delete workspace w1", "{status}");
+            assert_eq!(
+                attempt.json()["title"],
+                "Approval requested: Delete workspace w1",
+                "{status}"
+            );
         }
     }
 }

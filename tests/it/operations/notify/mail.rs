@@ -93,7 +93,7 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
     assert_eq!(received["hello"], "example.com", "strict servers refuse the name of a machine");
     let text = received["mail"].as_str().unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    assert!(head.contains("Subject: Approval needed: Delete workspace w1"), "{head}");
+    assert!(head.contains("Subject: Approval requested: Delete workspace w1"), "{head}");
     assert!(head.contains("From: Approvals <approvals@example.com>"), "{head}");
     assert!(head.contains("MIME-Version: 1.0"), "{head}");
     assert!(!head.contains("Bcc") && !text.contains("evil.example"), "{text}");
@@ -113,7 +113,7 @@ async fn mail_parser_decodes_no_encoded_word_in_the_subject() {
 
     site.server.caller("backend").await.require_pending(call).await;
 
-    let subject = r#"Approval needed: Delete workspace "the file [=]?utf-8?q?notes?=""#;
+    let subject = r#"Approval requested: Delete workspace "the file [=]?utf-8?q?notes?=""#;
     assert_eq!(site.mail.next().await["subject"], subject);
 }
 

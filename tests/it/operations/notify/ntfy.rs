@@ -60,16 +60,16 @@ async fn message(workspace: &str, options: &[&str]) -> Value {
 #[ignore = "needs ntfy"]
 async fn a_phone_gets_the_beginning_of_a_long_reason() {
     let message = message("prod", &[]).await;
-    assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
+    assert_eq!(message["title"], "Approval requested (high severity): Drop database in prod");
     let text = message["message"].as_str().unwrap();
-    assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
+    assert!(text.contains("\n> 拆") && text.ends_with(" UTC"), "{text}");
 }
 
 #[tokio::test]
 #[ignore = "needs ntfy"]
 async fn fallback_message_keeps_its_priority_if_ntfy_refuses_the_text() {
     let message = message("prod", &["--message-size-limit", "512"]).await;
-    assert_eq!(message["message"], "1 request is waiting for a decision");
+    assert_eq!(message["message"], "1 request for approval");
 }
 
 #[tokio::test]

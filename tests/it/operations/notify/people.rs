@@ -81,7 +81,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let message = above.next().await.json();
     assert!(message["text"].as_str().unwrap().contains("Delete workspace w1"), "{message}");
     let reminder = team.next().await.json().to_string();
-    assert!(reminder.contains("Still waiting for approval"), "{reminder}");
+    assert!(reminder.contains("Undecided after"), "{reminder}");
 
     // Both chats were notified of the request, so they are notified of its outcome.
     server.caller("alice").await.deny(&id).await;
@@ -176,7 +176,7 @@ async fn burst_is_one_message_without_decided_requests() {
     let taken = phone.next_taken().await;
     let message = taken.json();
     let text = message["message"].as_str().unwrap();
-    assert_eq!(message["title"], "58 requests are waiting for a decision");
+    assert_eq!(message["title"], "58 requests for approval");
     let group =
         "Delete workspace: 58 requests from backend\nUnlike the rest: Delete workspace prod\n";
     assert!(text.starts_with(group) && text.contains("> and 54 more\n"), "{text}");
@@ -253,11 +253,11 @@ async fn high_severity_request_has_the_highest_priority() {
     server.caller("backend").await.require("prod", "drop_database").await;
 
     let message = phone.next().await.json();
-    assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
+    assert_eq!(message["title"], "Approval requested (high severity): Drop database in prod");
     assert_eq!(message["priority"], 5);
 
     let message = chat.next().await.json();
-    let alarm = "<!channel> :rotating_light: `Approval needed (high severity): Drop database";
+    let alarm = "<!channel> :rotating_light: `Approval requested (high severity): Drop database";
     assert!(message["text"].as_str().unwrap().starts_with(alarm), "{message}");
 }
 
@@ -282,7 +282,7 @@ async fn dev_sends_ntfy_notifications() {
 
     let message = phone.next().await.json();
     assert_eq!(message["topic"], "approvals-1");
-    assert_eq!(message["title"], "Approval needed: Delete workspace w1");
+    assert_eq!(message["title"], "Approval requested: Delete workspace w1");
 }
 
 /// Without an inbox page, the message says how to look at the approval in a terminal.
@@ -309,7 +309,7 @@ async fn stop_is_notified_immediately() {
         Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "phone").await;
     backend.require("w1", "delete_workspace").await;
-    assert_eq!(phone.next().await.json()["title"], "Approval needed: Delete workspace w1");
+    assert_eq!(phone.next().await.json()["title"], "Approval requested: Delete workspace w1");
     backend.require("w2", "delete_workspace").await;
     alice.stop("w3", "sam").await.unwrap();
     assert_snapshot!("ntfy_stop", format!("{:#}", phone.next().await.json()));

@@ -50,7 +50,7 @@ async fn a_strict_postfix_delivers_the_mail() {
     let mail = timeout(Duration::from_secs(30), delivered).await.unwrap();
     for header in [
         "Received: from example.com ",
-        "Subject: Approval needed (high severity): Drop database in",
+        "Subject: Approval requested (high severity): Drop database in",
         "MIME-Version: 1.0",
         "Importance: high",
     ] {

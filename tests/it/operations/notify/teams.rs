@@ -91,7 +91,7 @@ async fn card_shows_a_requesters_text_literally_and_only_links_to_the_page() {
 
     let request = card(&channel.next().await);
     let shown = render(&mut browser, &request).await;
-    assert!(shown.starts_with("Approval needed: Delete workspace *w1*\n"), "{shown}");
+    assert!(shown.starts_with("Approval requested: Delete workspace *w1*\n"), "{shown}");
     assert!(shown.contains(&format!("\nWhy:\n> {}\n", lines.join("\n> "))), "{shown}");
     let url = format!("https://approvals.example.com/approvals/{id}");
     assert_eq!(

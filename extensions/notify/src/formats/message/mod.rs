@@ -1,11 +1,8 @@
-//! The content of notifications: who wants what, where and why, how much time is left, and where to
+//! The content of notifications: who wants what, where and why, until when, and where to
 //! decide. Neither a message nor opening its link decides anything.
-
-use std::collections::HashSet;
 
 use approval_api::{
     names::{Alias, Namespace},
-    proto::{Approval, ApprovalState},
     selector::Selector,
 };
 use approval_core::approval::stop::StopEvent;
@@ -15,19 +12,23 @@ use approval_service::{
     proto::{convert, links::link},
     urls::PublicUrl,
 };
-use jiff::Timestamp;
 use uuid::Uuid;
 
-pub(crate) use self::section::Section;
+pub(crate) use self::{follow_ups::FollowUps, section::Section};
 use super::escape::{escape, escape_lines};
 
+mod follow_ups;
 mod section;
+mod single_request;
 
 /// How many titles or namespaces one list in a message has.
 const MAX_LIST_ITEMS: usize = 3;
 
+/// Follow-ups must leave most of a message to the requests that it announces.
+const MAX_FOLLOW_UP_BYTES: usize = 120;
+
 /// One message to a channel of people.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Message {
     /// The first line.
     pub(crate) subject: String,
@@ -38,12 +39,12 @@ pub struct Message {
     /// One for each approval or group, by priority and then by age.
     pub(crate) sections: Vec<Section>,
     /// What became of the requests of earlier messages. Empty if there is no news.
-    decisions: String,
+    follow_ups: String,
     /// The page with all of them. `None` if there is no inbox page.
     pub(crate) link: Option<String>,
     /// Whether it is about a request of high severity, and should ring loudest.
     pub(crate) is_severe: bool,
-    /// Identifies it, so that it can be cleared later. Set if it only asks for decisions.
+    /// For ntfy: identifies it, so that it can be cleared later.
     pub(crate) sequence_id: Option<Uuid>,
 }
 
@@ -57,8 +58,6 @@ pub(crate) struct Style {
     pub(crate) link: fn(&str) -> Option<String>,
     /// Whether the receiver accepts a message of this length.
     pub(crate) is_within_limit: fn(&str) -> bool,
-    /// Says when an approval expires, given the current time.
-    pub(crate) expiry: fn(&Approval, Timestamp) -> String,
 }
 
 /// Byte limits for each value in a message. If the message is too long for its receiver, the next
@@ -114,10 +113,9 @@ impl Message {
 
         let waiting = sections.iter().filter(|section| section.is_pending()).count();
         let fixed_subject = match (waiting, sections.len()) {
-            (0, 1) => "1 approval has changed".to_owned(),
-            (0, all) => format!("{all} approvals have changed"),
-            (1, _) => "1 request is waiting for a decision".to_owned(),
-            (waiting, _) => format!("{waiting} requests are waiting for a decision"),
+            (0, all) => Self::changes_subject(all),
+            (1, _) => "1 request for approval".to_owned(),
+            (waiting, _) => format!("{waiting} requests for approval"),
         };
         let subject = match &sections[..] {
             [one] => one.heading.clone(),
@@ -136,48 +134,25 @@ impl Message {
             _ => subject,
         };
 
-        let sequence_id = (waiting == sections.len()).then(Uuid::new_v4);
         let groups = groups::group(sections, |section| &section.approval).into_iter();
         let sections = groups.flat_map(|group| Section::of_group(group, public_url)).collect();
         Self {
             subject,
             fixed_subject,
             details: Vec::new(),
-            decisions: String::new(),
+            follow_ups: String::new(),
             sections,
             link,
             is_severe: severe > 0,
-            sequence_id,
+            sequence_id: None,
         }
     }
 
-    /// A message about some approvals that also says what became of earlier requests. It leaves out
-    /// those with the title or the operation of a new request, which would seem to be decided.
-    /// Revocations always stay, and come first, because the chat may last have read "Approved".
-    pub(crate) fn with_decisions(
-        sections: Vec<Section>,
-        decisions: &[Section],
-        public_url: Option<&PublicUrl>,
-    ) -> Self {
-        let titles: HashSet<&String> = sections.iter().map(|new| &new.approval.title).collect();
-        let hashes: HashSet<_> = sections.iter().map(|new| &new.approval.request_hash).collect();
-
-        let mut revocations = Vec::new();
-        let mut others = Vec::new();
-        for Section { approval, heading, .. } in decisions {
-            // A request of an earlier message may have the same title, and still be waiting.
-            let id = display::short_id(&approval.id);
-            if approval.state() == ApprovalState::Revoked {
-                revocations
-                    .push(format!("Earlier request {id} revoked: {}", escape(&approval.title)));
-            } else if !titles.contains(&approval.title) && !hashes.contains(&approval.request_hash)
-            {
-                others.push(format!("{id} {heading}"));
-            }
+    fn changes_subject(count: usize) -> String {
+        match count {
+            1 => "1 approval has changed".to_owned(),
+            _ => format!("{count} approvals have changed"),
         }
-
-        let decisions = abridged([revocations, others].concat());
-        Self { decisions, ..Self::about(sections, public_url) }
     }
 
     /// Shorter versions for a receiver that rejects it: without earlier requests, without requester
@@ -186,12 +161,12 @@ impl Message {
         let fixed = Self {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
-            decisions: String::new(),
+            follow_ups: String::new(),
             sections: Vec::new(),
             ..self.clone()
         };
-        let alone =
-            (!self.decisions.is_empty()).then(|| Self { decisions: String::new(), ..self.clone() });
+        let alone = (!self.follow_ups.is_empty())
+            .then(|| Self { follow_ups: String::new(), ..self.clone() });
         let without_link = self.link.as_ref().map(|_| Self { link: None, ..fixed.clone() });
         alone.into_iter().chain([fixed]).chain(without_link).collect()
     }
@@ -199,17 +174,7 @@ impl Message {
     /// A test message.
     pub(crate) fn test(endpoint: &str) -> Self {
         let subject = format!("Test: approvals will be announced here ({endpoint})");
-        let fixed_subject = subject.clone();
-        Self {
-            subject,
-            fixed_subject,
-            details: Vec::new(),
-            decisions: String::new(),
-            sections: Vec::new(),
-            link: None,
-            is_severe: false,
-            sequence_id: None,
-        }
+        Self { fixed_subject: subject.clone(), subject, ..Self::default() }
     }
 
     /// Announces that an invitation was used.
@@ -223,11 +188,7 @@ impl Message {
             subject: format!("New passkey for {}", escape(key.principal.subject())),
             fixed_subject: "New passkey".to_owned(),
             details,
-            decisions: String::new(),
-            sections: Vec::new(),
-            link: None,
-            is_severe: false,
-            sequence_id: None,
+            ..Self::default()
         }
     }
 
@@ -280,27 +241,26 @@ impl Message {
             vec![names, ("By", escape(actor.name())), ("Why", escape_lines(event.reason.as_str()))];
         let subject = format!("{word}{scope}: {}", escape(&what));
         let fixed_subject = format!("{fixed_subject}{scope}");
-        Self {
-            subject,
-            fixed_subject,
-            details,
-            decisions: String::new(),
-            sections: Vec::new(),
-            link,
-            is_severe: false,
-            sequence_id: None,
-        }
+        Self { subject, fixed_subject, details, link, ..Self::default() }
     }
 
     /// The text below the subject. It has as many approvals as fit, then the number of the others
-    /// and a link to all.
-    pub(crate) fn text(&self, now: Timestamp, style: &Style) -> String {
-        let mut texts =
-            TRUNCATION_LIMITS.iter().map(|max_bytes| self.truncated_text(now, style, *max_bytes));
-        texts.find(|text| (style.is_within_limit)(text)).unwrap_or_default()
+    /// and a link to all, and then the follow-ups.
+    pub(crate) fn text(&self, style: &Style) -> String {
+        let follow_ups = vec![("Earlier requests", self.follow_ups.clone())];
+        let texts = TRUNCATION_LIMITS.iter().map(|&max_bytes| {
+            let lines = detail_lines(&follow_ups, style, max_bytes.min(MAX_FOLLOW_UP_BYTES));
+            let end =
+                if lines.is_empty() { String::new() } else { format!("\n\n{}", lines.join("\n")) };
+            self.truncated_text(style, max_bytes, &end)
+        });
+        // A request matters more than the follow-ups.
+        let alone =
+            TRUNCATION_LIMITS.iter().map(|&max_bytes| self.truncated_text(style, max_bytes, ""));
+        texts.chain(alone).find(|text| (style.is_within_limit)(text)).unwrap_or_default()
     }
 
-    fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
+    fn truncated_text(&self, style: &Style, max_bytes: usize, end: &str) -> String {
         let several = request_count(&self.sections) > 1;
         let link = self.link.as_deref().and_then(style.link);
         let mut lines = detail_lines(&self.details, style, max_bytes);
@@ -310,24 +270,20 @@ impl Message {
         let mut text = lines.join("\n");
 
         for (shown, section) in self.sections.iter().enumerate() {
-            let next = section.text(several, now, style, max_bytes);
+            let next = section.text(several, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
                 let mut rest = format!("and {} more", request_count(&self.sections[shown..]));
                 if let Some(link) = &link {
                     rest = rest + "\n" + link;
                 }
-                if !(style.is_within_limit)(&format!("{text}{next}\n\n{rest}")) {
+                if !(style.is_within_limit)(&format!("{text}{next}\n\n{rest}{end}")) {
                     text.push_str(&rest);
                     break;
                 }
             }
             text.push_str(&next);
         }
-
-        let decisions = vec![("Earlier requests", self.decisions.clone())];
-        let decisions = detail_lines(&decisions, style, max_bytes).join("\n");
-        let both = format!("{text}\n\n{decisions}");
-        if !decisions.is_empty() && (style.is_within_limit)(&both) { both } else { text }
+        text + end
     }
 }

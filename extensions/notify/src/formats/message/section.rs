@@ -22,13 +22,15 @@ use approval_service::{
     },
     urls::PublicUrl,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 
 use super::{LabeledFields, Style, abridged, detail_lines};
 use crate::formats::escape::{escape, escape_lines};
 
 /// A request that escalates later than this was not decided by its first approvers.
-const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
+const UNDECIDED_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
+
+const HIGH_SEVERITY: &str = " (high severity)";
 
 const WARNING_LABEL: &str = "Warning";
 
@@ -40,7 +42,7 @@ const MAX_SHARED_NOTICES: usize = 5;
 /// escaping.
 #[derive(Clone, Debug)]
 pub(crate) struct Section {
-    /// A heading such as "Approval wanted: Delete workspace w1".
+    /// A heading such as "Approval requested: Delete workspace w1".
     pub(super) heading: String,
     details: LabeledFields,
     /// Whether the request has high severity and is still undecided.
@@ -144,6 +146,15 @@ fn actors(event: &Event, approval: &Approval) -> String {
     display::Actor::of(approval, principal, alias).name().to_owned()
 }
 
+/// Who has brought a request to its state, after its latest event.
+fn deciders(event: &Event, approval: &Approval) -> (&'static str, String) {
+    match approval.state() {
+        ApprovalState::Pending => ("By", String::new()),
+        ApprovalState::Consumed => ("Approved by", escape(&display::approvers(approval))),
+        _ => ("By", escape(&actors(event, approval))),
+    }
+}
+
 impl Section {
     /// The section for an event. `breadcrumbs` has the names of the workspace and its ancestors,
     /// from the root.
@@ -185,7 +196,7 @@ impl Section {
         ]);
 
         let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
-        let severity = if is_severe { " (high severity)" } else { "" };
+        let severity = if is_severe { HIGH_SEVERITY } else { "" };
         let heading = if is_blocked(&approval) {
             BLOCKED_LABEL.to_owned()
         } else {
@@ -211,7 +222,7 @@ impl Section {
         }
     }
 
-    /// A short section that tells the approvers that a request was decided or closed.
+    /// A short section that tells the approvers what became of a request.
     pub(crate) fn of_decision(
         event: &Event,
         annotations: &Annotations,
@@ -222,10 +233,10 @@ impl Section {
             summary(&event.approval, annotations, &Background::default(), workspace_name, policy);
         let mut details = warnings_and_notes(&approval);
         details.retain(|(label, _)| *label == WARNING_LABEL);
-        details.push(("By", escape(&actors(event, &approval))));
+        details.push(deciders(event, &approval));
         details.push(("Request", display::short_id(&approval.id).into()));
         Self {
-            heading: format!("{}: {}", heading(event, &approval), escape(&approval.title)),
+            heading: format!("{}: {}", current_state(event, &approval), escape(&approval.title)),
             details,
             is_severe: false,
             approval,
@@ -234,6 +245,24 @@ impl Section {
             link: None,
             namespace: event.approval.request.namespace.clone(),
         }
+    }
+
+    /// Turns the section for a request's latest event into one about the request as it is now.
+    /// Like a follow-up, it has neither an approver's reason nor the detail of a result.
+    pub(super) fn into_current_state(mut self, event: &Event) -> Self {
+        if !is_blocked(&self.approval) {
+            let severity = if self.is_severe { HIGH_SEVERITY } else { "" };
+            let state = current_state(event, &self.approval);
+            self.heading = format!("{state}{severity}: {}", escape(&self.approval.title));
+        }
+        for detail in &mut self.details {
+            match detail.0 {
+                "By" => *detail = deciders(event, &self.approval),
+                "Why" => detail.1 = escape_lines(event.approval.request.reason.as_str()),
+                _ => {}
+            }
+        }
+        self
     }
 
     /// One section for a [group](groups::group), which names the requests that are unlike the rest.
@@ -287,8 +316,9 @@ impl Section {
         })
     }
 
-    pub(crate) fn approval_id(&self) -> &str {
-        &self.approval.id
+    /// The part of the heading that has no requester input.
+    pub(super) fn heading_without_title(&self) -> &str {
+        self.heading.split_once(": ").map_or(&self.heading, |(start, _)| start)
     }
 
     pub(crate) fn parameter_bytes(&self) -> usize {
@@ -314,20 +344,15 @@ impl Section {
         self.approval.state() == ApprovalState::Pending
     }
 
-    pub(super) fn text(
-        &self,
-        with_heading: bool,
-        now: Timestamp,
-        style: &Style,
-        max_bytes: usize,
-    ) -> String {
+    pub(super) fn text(&self, with_heading: bool, style: &Style, max_bytes: usize) -> String {
         let mut lines = Vec::new();
         if with_heading {
             lines.push((style.escape)(&self.heading, max_bytes));
         }
         lines.extend(detail_lines(&self.details, style, max_bytes));
 
-        let expiry = (style.expiry)(&self.approval, now);
+        // A message may be read days later, so the time is absolute.
+        let expiry = display::deadline(&self.approval);
         // The details have a pending request's progress, whose group names need escaping.
         let state = if self.is_pending() {
             capitalised(&expiry)
@@ -373,8 +398,8 @@ fn group_titles(sections: &[Section]) -> LabeledFields {
 fn heading(event: &Event, approval: &Approval) -> String {
     let age = event.time.duration_since(event.approval.request.create_time);
     match event.kind {
-        EventKind::Escalated if age > STILL_WAITING_THRESHOLD => {
-            "Still waiting for approval".to_owned()
+        EventKind::Escalated if age > UNDECIDED_THRESHOLD => {
+            format!("Undecided after {}", display::format_duration(age.as_secs()))
         }
         EventKind::Denied => capitalised(display::outcome_word(approval)),
         EventKind::ResultReported => display::result_heading(approval),
@@ -384,5 +409,28 @@ fn heading(event: &Event, approval: &Approval) -> String {
             "Cancelled by a stop".to_owned()
         }
         kind => kind.heading().to_owned(),
+    }
+}
+
+/// The heading for a request as it is after its latest event.
+pub(super) fn current_state(event: &Event, approval: &Approval) -> String {
+    // A restore or a failover may have lost the record of the approval's use.
+    let may_have_run = matches!(event.approval.cancellation(), Some(CancelCause::Restore));
+    let is_unused = approval.decide_time.is_some() && !may_have_run;
+
+    match approval.state() {
+        ApprovalState::Pending => "Approval needed".to_owned(),
+        ApprovalState::Consumed if event.kind == EventKind::Consumed => {
+            "Approved and used".to_owned()
+        }
+        ApprovalState::Expired
+        | ApprovalState::Withdrawn
+        | ApprovalState::Revoked
+        | ApprovalState::Cancelled
+            if is_unused =>
+        {
+            format!("Nothing ran (approval {})", heading(event, approval).to_lowercase())
+        }
+        _ => heading(event, approval),
     }
 }

@@ -7,25 +7,27 @@ use std::{
     time::Duration,
 };
 
-use approval_api::names::Namespace;
+use approval_api::names::{Namespace, OnBehalfOf, Principal};
 use approval_core::{
     approval::{
-        CancelCause, Entry, Event, EventKind, State,
+        ApprovalKey, CancelCause, Entry, Event, EventKind, State,
         stop::{StopEvent, is_everywhere},
         stop_match::StopMatch,
     },
     error::Error,
 };
-use approval_service::extension::deliveries::{EndpointLease, Position};
+use approval_service::extension::{
+    deliveries::{EndpointLease, Position, Shown},
+    log_retry,
+};
 use jiff::Timestamp;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
+use self::separate_posts::{Limits, Plan};
 use super::{
-    EndpointWorker,
-    announced::Announced,
-    blocking,
-    follow_ups::FollowUps,
+    EndpointWorker, blocking,
+    corrections::{Activity, Due, Signals},
     source::{Source, reread_erased},
     stop_queue::StopQueue,
 };
@@ -36,7 +38,10 @@ use crate::{
     formats::message::{Message, Section, StopFindings},
 };
 
+mod allowance;
 mod reading;
+mod recipients;
+mod separate_posts;
 
 /// The maximum number of approvals in one message. The others are in the next one.
 const MAX_SECTIONS_PER_MESSAGE: usize = 1_000;
@@ -47,6 +52,33 @@ const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
 /// How long the message about a stop waits to learn whether the stop matches anybody.
 const STOP_MATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What a digest has to say about one approval.
+struct Item {
+    section: Section,
+    source: Source,
+    /// The event that the section shows.
+    shown: Shown,
+    trigger: Trigger,
+    requested_by: Principal,
+    on_behalf_of: Option<OnBehalfOf>,
+    /// For the Slack app. `None` until the item is due.
+    plan: Option<Plan>,
+}
+
+/// The event for which an item is sent. A later event may have replaced its section.
+#[derive(Clone, Copy)]
+struct Trigger {
+    revision: i64,
+    is_reminder: bool,
+}
+
+/// Which version of a message the receiver has accepted.
+#[derive(PartialEq, Eq)]
+pub(super) enum Accepted {
+    Complete,
+    Fallback,
+}
+
 /// The events since the last message.
 #[derive(Default)]
 struct Digest {
@@ -54,37 +86,54 @@ struct Digest {
     positions: HashMap<Namespace, Position>,
     /// The logs that the last read did not finish, in the order of their next turns.
     unread: VecDeque<(Namespace, Position)>,
-    /// One section for each approval. The ids are in the order of the requests.
-    sections: BTreeMap<Uuid, Section>,
-    sources: HashMap<Uuid, Source>,
+    /// One item for each approval. The ids are in the order of the requests.
+    items: BTreeMap<Uuid, Item>,
     /// Stops and resumes are sent without waiting for more events.
     stops: StopQueue,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
-    announced: Announced,
+    /// The approvals whose rows in `announcements` may lack an event that was read.
+    changed: HashSet<ApprovalKey>,
+    /// The id of the next ntfy notification. A retry keeps it, and so replaces a notification that
+    /// has arrived despite an error.
+    sequence_id: Option<Uuid>,
     /// The requests of the previous message that are neither approved nor denied. A withdrawn
     /// request stays, or a requester could make the phone ring every few seconds.
     undecided: HashSet<Uuid>,
 }
 
 impl Digest {
+    fn sections(&self) -> impl Iterator<Item = &Section> {
+        self.items.values().map(|item| &item.section)
+    }
+
+    fn activity(&self, backoff: &Backoff) -> Activity {
+        if !self.stops.is_empty() || !self.items.is_empty() && backoff.failures > 0 {
+            Activity::Sending
+        } else if self.items.is_empty() {
+            Activity::Idle
+        } else {
+            Activity::Collecting
+        }
+    }
+
     /// Whether a request must not wait for the message interval: it has high severity, or the
     /// approvers have dealt with the previous message.
     fn skips_interval(&self) -> bool {
-        let mut requests = self.sections.values().filter(|section| section.is_pending());
+        let mut requests = self.sections().filter(|section| section.is_pending());
         requests.any(|request| request.is_severe || self.undecided.is_empty())
     }
 
     /// Beyond the size limit, the largest requests are announced without being compared. Sending
     /// early instead would let a few large requests skip the message interval.
-    fn insert(&mut self, id: Uuid, section: Section) {
-        self.sections.insert(id, section);
-        let bytes: usize = self.sections.values().map(Section::parameter_bytes).sum();
-        if bytes > MAX_PARAMETER_BYTES_PER_MESSAGE
+    fn limit_parameters(&mut self) {
+        let mut bytes: usize = self.sections().map(Section::parameter_bytes).sum();
+        while bytes > MAX_PARAMETER_BYTES_PER_MESSAGE
             && let Some(largest) =
-                self.sections.values_mut().max_by_key(|one| one.parameter_bytes())
+                self.items.values_mut().max_by_key(|item| item.section.parameter_bytes())
         {
-            largest.forget_parameters();
+            bytes -= largest.section.parameter_bytes();
+            largest.section.forget_parameters();
         }
     }
 
@@ -93,10 +142,9 @@ impl Digest {
     fn remove_if_settled(&mut self, event: &Event) {
         let approval = &event.approval;
         if approval.state() != State::Pending {
-            let section = self.sections.get(&approval.id());
-            if section.is_some_and(Section::is_pending) {
-                self.sections.remove(&approval.id());
-                self.sources.remove(&approval.id());
+            let item = self.items.get(&approval.id());
+            if item.is_some_and(|item| item.section.is_pending()) {
+                self.items.remove(&approval.id());
             }
         }
 
@@ -108,12 +156,12 @@ impl Digest {
 
     fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
         // A full digest must not wait: further events would not be read, and one may be a stop.
-        if self.sections.len() >= MAX_SECTIONS_PER_MESSAGE {
+        if self.items.len() >= MAX_SECTIONS_PER_MESSAGE {
             return true;
         }
 
-        let Some((_, since)) = self.since else { return false };
-        let is_severe = self.sections.values().any(|section| section.is_severe);
+        let Some((_, since)) = self.since.filter(|_| !self.items.is_empty()) else { return false };
+        let is_severe = self.sections().any(|section| section.is_severe);
         if !is_severe && self.is_catching_up() && since.elapsed() < delays.message_interval {
             return false;
         }
@@ -126,7 +174,7 @@ impl Digest {
     /// section from another log is enough to send, so a backlog delays only its own namespace.
     fn is_catching_up(&self) -> bool {
         let unread: HashSet<&Namespace> = self.unread.iter().map(|(log, _)| log).collect();
-        self.sources.values().all(|source| unread.contains(&source.namespace))
+        self.items.values().all(|item| unread.contains(&item.source.namespace))
     }
 
     /// Removes the positions of the logs that have no unsent stop or resume.
@@ -143,27 +191,40 @@ impl EndpointWorker {
         lease: &EndpointLease,
         channel: &Channel,
     ) -> Result<(), Error> {
-        let (mut follow_ups, queue) = FollowUps::new();
-        // Run concurrently, so that no request waits for the message about a decision.
-        tokio::select! {
-            done = self.run_digest_loop(lease, channel, &mut follow_ups) => done,
-            () = self.send_follow_ups(channel, queue) => Ok(()),
+        if channel.has_announcements() {
+            self.store.advance_all_announcements(lease).await?;
         }
+
+        let signals = Signals::default();
+        let digests = async {
+            let done = self.run_digest_loop(lease, channel, &signals).await;
+            signals.finish();
+            done
+        };
+        let corrections = async {
+            self.correct_messages(lease, channel, &signals).await;
+            Ok(())
+        };
+        tokio::try_join!(digests, corrections).map(drop)
     }
 
     async fn run_digest_loop(
         &self,
         lease: &EndpointLease,
         channel: &Channel,
-        follow_ups: &mut FollowUps,
+        signals: &Signals,
     ) -> Result<(), Error> {
         let mut digest = Digest::default();
+        let mut limits = Limits::default();
         let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
         let mut skips_stop = false;
 
         while !self.draining.is_cancelled() {
-            self.read_new_events(lease, &mut digest, follow_ups).await?;
+            self.read_new_events(lease, &mut digest).await?;
+            // First, so that the requests that a stop has cancelled are corrected after it is sent.
+            signals.set_activity(digest.activity(&backoff));
+            self.advance_announcements(lease, channel, signals, &mut digest).await?;
 
             // Only one in each pass, so that many stops do not delay the requests.
             let sends_stop = !mem::take(&mut skips_stop) && !digest.stops.is_empty();
@@ -172,12 +233,27 @@ impl EndpointWorker {
                 sent = self.send_stop(&mut backoff, channel, &mut digest.stops).await?;
             }
 
-            if sent.is_ok() && digest.is_due(last_message, self.delays) {
+            let mut announced = None;
+            if let Channel::SlackApp(app) = channel
+                && sent.is_ok()
+                && digest.is_due(None, self.delays)
+            {
+                announced = self
+                    .post_separately(lease, app, signals, &mut backoff, &mut digest, &mut limits)
+                    .await?;
+            }
+            if announced.is_none() && sent.is_ok() && digest.is_due(last_message, self.delays) {
                 self.refresh_erased(&mut digest).await?;
-                sent = self.send_sections(&mut backoff, channel, &mut digest, follow_ups).await;
-                if sent.is_ok() {
+                let done =
+                    self.send_sections(lease, channel, signals, &mut backoff, &mut digest).await?;
+                if done.is_ok() {
                     last_message = Some(Instant::now());
                 }
+                announced = Some(done);
+            }
+            if let Some(announced) = announced {
+                signals.rows_changed();
+                sent = announced;
                 // A receiver with a rate limit may accept only one message after each delay.
                 skips_stop = sends_stop && sent.is_err();
             }
@@ -188,21 +264,36 @@ impl EndpointWorker {
                 continue;
             }
 
-            if digest.sections.is_empty() {
+            signals.set_activity(digest.activity(&backoff));
+            if digest.items.is_empty() {
                 let positions = digest.take_positions();
                 if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
                     return Ok(());
                 }
                 digest.since = None;
-            }
-            if digest.sections.is_empty() && digest.stops.is_empty() {
-                follow_ups.send_if_due(self.delays.message_interval);
+                digest.sequence_id = None;
             }
 
             self.report_oldest_event(&digest);
-            if digest.stops.is_empty() && digest.unread.is_empty() {
+            let may_post_more = announced.is_some() && !digest.items.is_empty();
+            if digest.stops.is_empty() && digest.unread.is_empty() && !may_post_more {
                 self.sleep_unless_draining(self.delays.poll_interval).await;
             }
+        }
+        Ok(())
+    }
+
+    /// It runs before the cursors move, so that no crash can separate an event from its correction.
+    async fn advance_announcements(
+        &self,
+        lease: &EndpointLease,
+        channel: &Channel,
+        signals: &Signals,
+        digest: &mut Digest,
+    ) -> Result<(), Error> {
+        let changed: Vec<ApprovalKey> = digest.changed.drain().collect();
+        if channel.has_announcements() && self.store.advance_announcements(lease, &changed).await? {
+            signals.rows_changed();
         }
         Ok(())
     }
@@ -234,7 +325,7 @@ impl EndpointWorker {
             self.public_url.as_ref(),
         );
 
-        let sent = self.send_message(backoff, channel, &message).await;
+        let sent = self.send_message(backoff, channel, &message).await.map(drop);
         if sent.is_ok() {
             stops.remove_sent(&namespaces);
         }
@@ -255,46 +346,79 @@ impl EndpointWorker {
         matches!(timeout(STOP_MATCH_TIMEOUT, check).await, Ok(Ok(StopMatch::Nobody(_))))
     }
 
+    /// Sends the digest, with the follow-ups that are due. The inner error is the delay before the
+    /// next attempt.
     async fn send_sections(
         &self,
-        backoff: &mut Backoff,
+        lease: &EndpointLease,
         channel: &Channel,
+        signals: &Signals,
+        backoff: &mut Backoff,
         digest: &mut Digest,
-        follow_ups: &mut FollowUps,
-    ) -> Result<(), Duration> {
-        if digest.sections.is_empty() {
-            return Ok(());
-        }
-
-        let sections = digest.sections.values().cloned().collect();
-        let decisions = self.without_erased_data(follow_ups.overtake()).await;
-        let message = blocking::run(|| {
-            Message::with_decisions(sections, &decisions, self.public_url.as_ref())
+    ) -> Result<Result<(), Duration>, Error> {
+        signals.begin_announcing();
+        let shown: Vec<Shown> = digest.items.values().map(|item| item.shown.clone()).collect();
+        let due = self.follow_ups_for(lease, channel, &shown).await;
+        let sections = digest.sections().cloned().collect();
+        let mut message = blocking::run(|| {
+            Message::with_follow_ups(sections, &due.follow_ups, self.public_url.as_ref())
         });
-        self.send_message(backoff, channel, &message).await?;
 
-        let waiting = digest.sections.iter().filter(|(_, section)| section.is_pending());
-        digest.undecided = waiting.map(|(id, _)| *id).collect();
-        if channel.is_chat() {
-            digest.announced.add_to_chat(&digest.undecided);
-        } else if let (Channel::Ntfy(_), Some(id)) = (channel, message.sequence_id) {
-            digest.announced.add_notification(id, &digest.undecided);
+        // Only a notification that asks for nothing but decisions is cleared.
+        if matches!(channel, Channel::Ntfy(_)) && digest.sections().all(Section::is_pending) {
+            message.sequence_id = Some(*digest.sequence_id.get_or_insert_with(Uuid::new_v4));
+        }
+        // The rows come first, because a message may arrive although its server never learns that.
+        if (channel.is_chat() || message.sequence_id.is_some())
+            && !self.store.begin_announcements(lease, &shown, None, message.sequence_id).await?
+        {
+            return Ok(Err(self.delays.poll_interval));
         }
 
-        digest.sections.clear();
-        digest.sources.clear();
-        Ok(())
+        let accepted = match self.send_message(backoff, channel, &message).await {
+            Ok(accepted) => accepted,
+            Err(delay) => return Ok(Err(delay)),
+        };
+        if accepted == Accepted::Complete {
+            self.store.record_shown(lease, &due.settled).await?;
+        }
+        if matches!(channel, Channel::SlackApp(_)) {
+            self.store.record_posted(lease, &shown, None).await?;
+        }
+
+        let waiting = digest.items.iter().filter(|(_, item)| item.section.is_pending());
+        digest.undecided = waiting.map(|(id, _)| *id).collect();
+        digest.items.clear();
+        Ok(Ok(()))
+    }
+
+    /// The follow-ups that go with a digest. If they cannot be read, the digest goes without them.
+    async fn follow_ups_for(
+        &self,
+        lease: &EndpointLease,
+        channel: &Channel,
+        shown: &[Shown],
+    ) -> Due {
+        if !channel.is_chat() {
+            return Due::default();
+        }
+        let announced = shown.iter().map(|one| &one.key).collect();
+        self.due_follow_ups(lease, channel, &announced).await.unwrap_or_else(|error| {
+            log_retry(&error, "cannot read the follow-ups yet");
+            Due::default()
+        })
     }
 
     /// Reads the events of sections again if anything in their logs was erased meanwhile.
     async fn refresh_erased(&self, digest: &mut Digest) -> Result<(), Error> {
-        let events = reread_erased(&self.store, digest.sources.values_mut().collect()).await?;
-        for logged in events.into_iter().flatten() {
+        let sources = digest.items.values_mut().map(|item| &mut item.source).collect();
+        let events = reread_erased(&self.store, sources).await?;
+        for (item, logged) in digest.items.values_mut().zip(events) {
+            let Some(logged) = logged else { continue };
             let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-            for section in self.sections(&[(event, &logged)]).await? {
-                digest.insert(event.approval.id(), section);
-            }
+            item.section = self.sections(&[(event, &logged)]).await?.remove(0);
         }
+        digest.limit_parameters();
         Ok(())
     }
 
@@ -305,11 +429,13 @@ impl EndpointWorker {
         backoff: &mut Backoff,
         channel: &Channel,
         message: &Message,
-    ) -> Result<(), Duration> {
+    ) -> Result<Accepted, Duration> {
         let earlier_failures = backoff.unexplained_failures;
         let sending = async {
             let start = Instant::now();
-            let Err(mut failure) = channel.send(message).await else { return Ok(()) };
+            let Err(mut failure) = channel.send(message).await else {
+                return Ok(Accepted::Complete);
+            };
             let why = failure.to_string();
             for fallback in message.fallbacks() {
                 if !failure.may_be_due_to_content(earlier_failures, start.elapsed()) {
@@ -322,7 +448,7 @@ impl EndpointWorker {
                             endpoint = self.endpoint.name,
                             "a message was rejected, so it was resent without user-supplied text"
                         );
-                        return Ok(());
+                        return Ok(Accepted::Fallback);
                     }
                     Err(next) => failure = next,
                 }

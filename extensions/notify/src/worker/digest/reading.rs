@@ -1,31 +1,29 @@
 //! Reads the logs' new events into a digest.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{Entry, EventKind, State},
+    approval::{Entry, EventKind, State, deadlines::is_reminder, stage::Stage},
     error::Error,
 };
 use approval_service::extension::{
-    deliveries::{EndpointLease, LoggedEvent, Position},
+    deliveries::{EndpointLease, LoggedEvent, Position, Shown},
     log_retry,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Digest, MAX_SECTIONS_PER_MESSAGE};
-use crate::worker::{
-    EndpointWorker, MAX_READ_SIZE, follow_ups::FollowUps, sections::ApprovalEvent, source::Source,
-};
+use super::{Digest, Item, MAX_SECTIONS_PER_MESSAGE, Trigger};
+use crate::worker::{EndpointWorker, MAX_READ_SIZE, sections::ApprovalEvent, source::Source};
 
 /// The events of one page that people will read about.
 #[derive(Default)]
 struct Selection<'a> {
     /// The events for the digest, with at most one event for each approval.
     announcements: Vec<ApprovalEvent<'a>>,
-    /// The events for follow-ups.
-    decisions: Vec<ApprovalEvent<'a>>,
+    /// For each approval, the last event that the endpoint subscribes to.
+    triggers: HashMap<Uuid, Trigger>,
 }
 
 impl Selection<'_> {
@@ -48,7 +46,6 @@ impl EndpointWorker {
         &self,
         lease: &EndpointLease,
         digest: &mut Digest,
-        follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
         self.queue_changed_logs(lease, digest).await?;
 
@@ -57,7 +54,7 @@ impl EndpointWorker {
         let mut first_turns = digest.unread.len();
         while !digest.unread.is_empty()
             && (first_turns > 0 || Instant::now() < deadline)
-            && digest.sections.len() < MAX_SECTIONS_PER_MESSAGE
+            && digest.items.len() < MAX_SECTIONS_PER_MESSAGE
             && !self.draining.is_cancelled()
         {
             let count = digest.unread.len().min(usize::from(MAX_READ_SIZE));
@@ -77,7 +74,7 @@ impl EndpointWorker {
                     }
                 };
 
-                self.add_page(digest, &namespace, erasures, &page.events, follow_ups).await?;
+                self.add_page(digest, &namespace, erasures, &page.events).await?;
                 let end = page.events.last().map_or(page.start, LoggedEvent::position);
                 digest.positions.insert(namespace.clone(), end);
                 if page.has_more {
@@ -86,7 +83,7 @@ impl EndpointWorker {
             }
         }
 
-        if digest.sections.is_empty() {
+        if digest.items.is_empty() {
             digest.since = None;
         }
         self.report_oldest_event(digest);
@@ -115,14 +112,13 @@ impl EndpointWorker {
         namespace: &Namespace,
         erasures: i64,
         events: &[LoggedEvent],
-        follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
         let stops = self.endpoint.stop_filter(&self.store, namespace, events).await?;
         let mut selection = Selection::default();
         for logged in events {
             match &logged.entry {
                 Entry::Approval(event) => {
-                    self.select((event, logged), &mut selection, digest, follow_ups);
+                    self.select((event, logged), &mut selection, digest);
                 }
                 Entry::Stop(event) => {
                     if self.endpoint.subscribes_to_stop(logged, &stops) {
@@ -135,15 +131,27 @@ impl EndpointWorker {
 
         let sections = self.sections(&selection.announcements).await?;
         for ((event, logged), section) in selection.announcements.into_iter().zip(sections) {
-            digest.insert(event.approval.id(), section);
-            digest.sources.insert(event.approval.id(), Source::new(namespace, logged, erasures));
+            let approval = &event.approval;
+            let operation = &approval.request.operation;
+            let earlier = digest.items.remove(&approval.id());
+            let trigger = selection.triggers.get(&approval.id());
+            let trigger = trigger.or(earlier.as_ref().map(|item| &item.trigger)).copied();
+            let Some(trigger) = trigger else { continue };
+
+            let stage = Stage::of(&approval.status);
+            let item = Item {
+                section,
+                source: Source::new(namespace, logged, erasures),
+                shown: Shown { key: approval.key(), revision: logged.revision, stage },
+                trigger,
+                requested_by: operation.requested_by.clone(),
+                on_behalf_of: operation.on_behalf_of.clone(),
+                plan: earlier.and_then(|item| item.plan),
+            };
+            digest.items.insert(approval.id(), item);
             digest.since.get_or_insert((event.time, Instant::now()));
         }
-
-        let sections = self.decision_sections(&selection.decisions).await;
-        for ((_, logged), section) in selection.decisions.into_iter().zip(sections) {
-            follow_ups.add(section, Source::new(namespace, logged, erasures));
-        }
+        digest.limit_parameters();
         Ok(())
     }
 
@@ -153,7 +161,6 @@ impl EndpointWorker {
         (event, logged): ApprovalEvent<'a>,
         selection: &mut Selection<'a>,
         digest: &mut Digest,
-        follow_ups: &FollowUps,
     ) {
         let approval = &event.approval;
         digest.remove_if_settled(event);
@@ -161,9 +168,9 @@ impl EndpointWorker {
             selection.remove_request(approval.id());
         }
 
-        let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
-        for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
-            follow_ups.clear_notification(sequence_id);
+        // A new request has no row yet, and no message shows an additional reason.
+        if !matches!(event.kind, EventKind::Requested | EventKind::ReasonAdded) {
+            digest.changed.insert(approval.key());
         }
 
         let policy = self.policy.get();
@@ -173,7 +180,7 @@ impl EndpointWorker {
             EventKind::MarkedStale | EventKind::Reviewed | EventKind::VerdictVoided
         );
         let is_unsent =
-            digest.sections.contains_key(&approval.id()) || selection.announces(approval.id());
+            digest.items.contains_key(&approval.id()) || selection.announces(approval.id());
         let is_outdated = changes_section && is_unsent;
         let recipient = self.endpoint.recipient.as_ref();
         let is_wanted = self.endpoint.subscribes_to(event, logged)
@@ -181,11 +188,13 @@ impl EndpointWorker {
                 person.gets(event, &logged.origin, &self.team.borrow(), &policy)
             });
 
+        if is_wanted {
+            let trigger = Trigger { revision: logged.revision, is_reminder: is_reminder(event) };
+            selection.triggers.insert(approval.id(), trigger);
+        }
         if is_wanted || is_outdated {
             selection.announcements.retain(|(earlier, _)| earlier.approval.id() != approval.id());
             selection.announcements.push((event, logged));
-        } else if needs_follow_up {
-            selection.decisions.push((event, logged));
         }
     }
 }

@@ -24,12 +24,16 @@ use axum::{
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::runtime::{Builder, Runtime};
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::oneshot,
+};
 
-pub use self::chat::Message;
+pub use self::{chat::Message, sdk::check_with_sdk};
 
 mod blocks;
 mod chat;
+mod sdk;
 mod users;
 
 pub const BOT_TOKEN: &str = "xoxb-fake-bot-token";
@@ -50,7 +54,7 @@ pub struct Call {
     pub arguments: Arguments,
     /// The code of the error, if it failed.
     pub error: Option<&'static str>,
-    time: Instant,
+    pub time: Instant,
 }
 
 /// What happens to a call instead of the usual response.
@@ -66,6 +70,8 @@ pub enum Fault {
     HangAfterEffect,
     /// The call has its effect, but gets a 500.
     FailAfterEffect,
+    /// The call stays on its way until [`Slack::release`].
+    Hold,
 }
 
 /// Everything that Slack knows.
@@ -80,6 +86,8 @@ pub struct Workspace {
     next_faults: HashMap<String, VecDeque<Fault>>,
     /// For each method, the fault of all later calls.
     lasting_faults: HashMap<String, Fault>,
+    /// Releases the call that is held.
+    held: Option<oneshot::Sender<()>>,
     violations: Vec<String>,
     /// The length of a second, for the rate limits.
     second: Duration,
@@ -149,6 +157,14 @@ impl Slack {
         self.workspace().lasting_faults.insert(method.to_owned(), fault);
     }
 
+    pub fn is_holding(&self) -> bool {
+        self.workspace().held.is_some()
+    }
+
+    pub fn release(&self) {
+        self.workspace().held.take().unwrap().send(()).unwrap();
+    }
+
     pub fn recover(&self) {
         self.workspace().lasting_faults.clear();
     }
@@ -175,6 +191,7 @@ impl Workspace {
             "auth.test" => Ok(json!({"team_id": TEAM, "user_id": "U0BOT", "bot_id": "B0BOT"})),
             "chat.postMessage" => self.post_message(arguments),
             "chat.update" => self.update_message(arguments),
+            "users.info" => self.user_info(arguments),
             "users.lookupByEmail" => self.look_up_by_email(arguments),
             _ => Err(self.violation("unknown_method", method)),
         }
@@ -184,6 +201,14 @@ impl Workspace {
     fn violation(&mut self, code: &'static str, why: &str) -> &'static str {
         self.violations.push(format!("{code}: {why}"));
         code
+    }
+
+    /// Ends when the call may continue, if its fault is [`Fault::Hold`].
+    fn hold(&mut self, method: &str) -> Option<oneshot::Receiver<()>> {
+        self.next_faults.get_mut(method)?.pop_front_if(|fault| matches!(fault, Fault::Hold))?;
+        let (sender, released) = oneshot::channel();
+        self.held = Some(sender);
+        Some(released)
     }
 
     fn fault(&mut self, method: &str, arguments: &Arguments) -> Option<Fault> {
@@ -225,7 +250,7 @@ impl Workspace {
             Some(Fault::Error(code)) => Err(code),
             Some(Fault::RateLimit(_)) => Err("ratelimited"),
             Some(Fault::Hang) => Err("request_timeout"),
-            Some(Fault::HangAfterEffect | Fault::FailAfterEffect) | None => {
+            Some(Fault::HangAfterEffect | Fault::FailAfterEffect | Fault::Hold) | None => {
                 self.run(method, token, &arguments)
             }
         };
@@ -241,7 +266,7 @@ impl Workspace {
                 let retry_after = [(header::RETRY_AFTER, seconds.to_string())];
                 Some((StatusCode::TOO_MANY_REQUESTS, retry_after, body.to_string()).into_response())
             }
-            Some(Fault::Error(_)) | None => Some(body.to_string().into_response()),
+            Some(Fault::Error(_) | Fault::Hold) | None => Some(body.to_string().into_response()),
         }
     }
 }
@@ -252,6 +277,11 @@ async fn handle(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
+    let held = workspace.lock().hold(&method);
+    if let Some(released) = held {
+        let _ = released.await;
+    }
+
     let response = workspace.lock().respond(&method, &headers, &body);
     match response {
         Some(response) => response,

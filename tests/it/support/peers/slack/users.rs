@@ -1,4 +1,4 @@
-//! The workspace's users, and `users.lookupByEmail`.
+//! The workspace's users, `users.info` and `users.lookupByEmail`.
 
 use serde_json::{Value, json};
 
@@ -29,6 +29,12 @@ impl Slack {
 impl Workspace {
     pub(super) fn user(&self, id: &str) -> Option<&Value> {
         self.users.iter().find(|user| user["id"] == id)
+    }
+
+    /// Unlike a lookup by address, it also finds deactivated users.
+    pub(super) fn user_info(&self, arguments: &Arguments) -> Outcome {
+        let user = arguments.get("user").and_then(|id| self.user(id));
+        user.map(|user| json!({"user": user})).ok_or("user_not_found")
     }
 
     /// It ignores case, and finds no deactivated user.

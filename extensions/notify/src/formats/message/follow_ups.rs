@@ -1,0 +1,83 @@
+//! Messages that say what became of earlier requests.
+
+use std::collections::{BTreeMap, HashSet};
+
+use approval_core::approval::{OperationResult, stage::Stage};
+use approval_display::short_id;
+use approval_service::urls::PublicUrl;
+
+use super::{Message, Section};
+
+/// The follow-ups that are due.
+#[derive(Default)]
+pub(crate) struct FollowUps {
+    /// The most important ones.
+    pub(crate) sections: Vec<Section>,
+    /// The rest, which a message only counts.
+    pub(crate) others: Vec<Stage>,
+}
+
+impl FollowUps {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sections.is_empty() && self.others.is_empty()
+    }
+
+    /// A line such as `30 more: 20 denied, 10 expired`, if there are others.
+    fn count_others(&self) -> Option<String> {
+        if self.others.is_empty() {
+            return None;
+        }
+
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for stage in &self.others {
+            let word = match stage {
+                Stage::State(state) => state.word(),
+                Stage::Result(OperationResult::Succeeded) => "succeeded",
+                Stage::Result(OperationResult::Failed) => "failed",
+                Stage::Result(OperationResult::Unknown) => "with an unknown result",
+            };
+            *counts.entry(word).or_default() += 1;
+        }
+        let counts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
+        Some(format!("{} more: {}", self.others.len(), counts.join(", ")))
+    }
+}
+
+impl Message {
+    /// A message that has only follow-ups.
+    pub(crate) fn of_follow_ups(follow_ups: FollowUps) -> Self {
+        let total = follow_ups.sections.len() + follow_ups.others.len();
+        let others = follow_ups.count_others();
+        let message = Self::about(follow_ups.sections, None);
+        let Some(others) = others else { return message };
+
+        let subject = Self::changes_subject(total);
+        Self { fixed_subject: subject.clone(), subject, follow_ups: others, ..message }
+    }
+
+    /// A message about some approvals that also has follow-ups. One with the title or the operation
+    /// of a new request doesn't repeat that title, or the new request would seem to be decided.
+    pub(crate) fn with_follow_ups(
+        sections: Vec<Section>,
+        follow_ups: &FollowUps,
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let titles: HashSet<&String> = sections.iter().map(|new| &new.approval.title).collect();
+        let hashes: HashSet<_> = sections.iter().map(|new| &new.approval.request_hash).collect();
+
+        let mut lines = Vec::new();
+        for earlier in &follow_ups.sections {
+            let approval = &earlier.approval;
+            let id = short_id(&approval.id);
+            if titles.contains(&approval.title) || hashes.contains(&approval.request_hash) {
+                let outcome = earlier.heading_without_title().to_lowercase();
+                lines.push(format!("{id}, a similar request: {outcome}"));
+            } else {
+                lines.push(format!("{id} {}", earlier.heading));
+            }
+        }
+        lines.extend(follow_ups.count_others());
+
+        Self { follow_ups: lines.join("\n"), ..Self::about(sections, public_url) }
+    }
+}

@@ -1,0 +1,72 @@
+//! The Slack app's messages, each of which is about one request.
+
+use approval_core::approval::{Annotations, Event, State};
+use approval_display as display;
+use approval_policy::Policy;
+use approval_service::{
+    proto::{convert, links::page_of},
+    urls::PublicUrl,
+};
+
+use super::{Message, Section, section::current_state};
+use crate::formats::escape::escape;
+
+impl Message {
+    /// A request's own message in a channel. It is updated, so it may claim a state.
+    pub(crate) fn of_current_state(section: Section, event: &Event) -> Self {
+        let section = section.into_current_state(event);
+        let fixed_subject = section.heading_without_title().to_owned();
+        Self { fixed_subject, ..Self::about(vec![section], None) }
+    }
+
+    /// A reply to a request's own message. It claims no state, because it is never updated.
+    pub(crate) fn reminder(section: &Section) -> Self {
+        Self {
+            subject: format!("Reminder: {}", escape(&section.approval.title)),
+            fixed_subject: "Reminder".to_owned(),
+            link: section.link.clone(),
+            is_severe: section.is_severe,
+            ..Self::default()
+        }
+    }
+
+    /// A message to the person in `on_behalf_of`. It has only what the page shows that person
+    /// without a role: no values from the context, no reasons and no names.
+    pub(crate) fn direct(
+        event: &Event,
+        annotations: &Annotations,
+        policy: &Policy,
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let request = &event.approval.request;
+        let description = policy.describe(&request.operation);
+        let approval = convert::described(&event.approval, annotations, policy, &description);
+
+        let state = event.approval.state();
+        let heading = match state {
+            State::Pending => "An agent that acts for you is waiting for approval".to_owned(),
+            _ => current_state(event, &approval),
+        };
+        let mut details = Vec::new();
+        if state.is_open() {
+            details.push(("State", format!("{}, {}", state.word(), display::deadline(&approval))));
+        }
+
+        Self {
+            subject: format!("{heading}: {}", escape(&policy.title_alone(&request.operation))),
+            fixed_subject: heading,
+            details,
+            link: public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id]))),
+            ..Self::default()
+        }
+    }
+
+    /// Only the first line, for a reply below the complete message.
+    pub(crate) fn subject_alone(&self) -> Self {
+        Self {
+            subject: self.subject.clone(),
+            fixed_subject: self.fixed_subject.clone(),
+            ..Self::default()
+        }
+    }
+}
