@@ -9,6 +9,8 @@
 //! requests. `contexts` selects cycles with contexts of 60 KB.
 //! `proofs` selects the bytes that a cycle writes if each call is signed by itself.
 //!
+//! Without `BASELINE`, the argument `slack-app` compares a server with and without the Slack app.
+//!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
 #![allow(clippy::unwrap_used)]
@@ -30,6 +32,7 @@ mod reads;
 mod real_calls;
 mod remote;
 mod sizing;
+mod slack_app;
 
 use bench::{
     Bench, CURRENT_BINARY, Caller, Deployment, all_selected, calls, is_selected,
@@ -87,6 +90,9 @@ async fn main() {
             reads::compare(&baseline).await;
         }
         return compare(&baseline).await;
+    }
+    if is_selected("slack-app") && !all_selected() {
+        return slack_app::compare().await;
     }
     if is_selected("sizing") {
         sizing::measure().await;
