@@ -107,7 +107,7 @@ pub(crate) struct StopFindings {
 }
 
 impl Message {
-    /// A message about some approvals, at least one. The most important come first.
+    /// A message about some approvals. The most important come first.
     pub(crate) fn about(mut sections: Vec<Section>, public_url: Option<&PublicUrl>) -> Self {
         sections.sort_by_key(Section::priority);
 

@@ -318,7 +318,7 @@ impl Section {
 
     /// The part of the heading that has no requester input.
     pub(super) fn heading_without_title(&self) -> &str {
-        self.heading.split_once(": ").map_or(&self.heading, |(start, _)| start)
+        self.heading.split_once(": ").map_or(self.heading.as_str(), |(start, _)| start)
     }
 
     pub(crate) fn parameter_bytes(&self) -> usize {

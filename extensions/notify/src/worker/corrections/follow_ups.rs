@@ -91,7 +91,8 @@ impl EndpointWorker {
         }
 
         let mut sections = Vec::new();
-        for in_namespace in events.chunk_by(is_same_namespace) {
+        let by_namespace: Vec<_> = events.chunk_by(is_same_namespace).collect();
+        for in_namespace in by_namespace {
             sections.extend(self.decision_sections(in_namespace).await);
         }
         Ok(Due { follow_ups: FollowUps { sections, others }, settled })

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Digest, Item,
+    Digest, Item, MAX_SECTIONS_PER_MESSAGE,
     allowance::Allowance,
     recipients::{Recipients, addressee},
 };
@@ -51,9 +51,12 @@ impl Limits {
     }
 
     fn next<'a>(&self, digest: &'a Digest) -> Option<(Uuid, &'a Item)> {
-        let allowed = digest.items.iter().filter(|(_, item)| {
-            self.requests.has_room() || !matches!(item.plan, Some(Plan::Channel))
-        });
+        // A full digest must go at once, because no more events are read until then.
+        let has_room = self.requests.has_room() && digest.items.len() < MAX_SECTIONS_PER_MESSAGE;
+        let allowed = digest
+            .items
+            .iter()
+            .filter(|(_, item)| has_room || !matches!(item.plan, Some(Plan::Channel)));
         allowed.map(|(id, item)| (*id, item)).min_by_key(|(id, item)| self.rank(*id, item))
     }
 }

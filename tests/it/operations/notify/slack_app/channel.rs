@@ -18,6 +18,7 @@ use crate::{
 async fn only_text(team: &Announcer, slack: &Slack) -> String {
     team.until_settled().await;
     let [message] = &slack.messages(CHANNEL)[..] else { panic!("expected one message") };
+    assert_eq!(message.button("review"), None, "nobody would handle it");
     assert_eq!(message.blocks[0]["text"]["text"], message.text);
     message.text.clone()
 }
