@@ -98,6 +98,12 @@ impl Policy {
         let path: Vec<WorkspaceId> = known.chain(path).cloned().collect();
 
         let groups = match &self.credentials {
+            _ if self.people.is_slack_user(approver) => match &verdict.alias {
+                Some(address) if self.check_slack_user(approver, address).is_ok() => {
+                    Some(Groups::Known(Vec::new()))
+                }
+                Some(_) | None => None,
+            },
             Some(credentials) => credentials.groups_for(verdict),
             None => Some(Groups::AnyOfIssuer),
         };

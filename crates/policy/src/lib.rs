@@ -47,6 +47,7 @@ mod route_tests;
 mod secrets;
 mod series;
 pub mod severity;
+mod slack;
 mod stoppers;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_util;
@@ -62,6 +63,7 @@ pub use self::{
     group_pattern::{GroupPattern, groups_in},
     lapses::{KnownCredentials, KnownToken},
     refusal::ActionRefusal,
+    slack::{SlackListing, Unlisted},
 };
 use self::{
     binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
@@ -214,6 +216,8 @@ pub struct Policy {
     people: Arc<People>,
     /// See [`Policy::with_credentials`].
     credentials: Option<Arc<KnownCredentials>>,
+    /// See [`Policy::with_slack`].
+    slack: Option<SlackListing>,
     backends: Backends,
     link_hosts: Vec<String>,
     has_refusals: bool,
@@ -243,6 +247,7 @@ impl Policy {
             bindings,
             people: Arc::new(people),
             credentials: None,
+            slack: None,
             backends,
             link_hosts,
             digest: Arc::default(),

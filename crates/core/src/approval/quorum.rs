@@ -17,14 +17,16 @@ pub const MAX_QUORUM: u32 = 10;
 /// Checks that an actor may approve a request.
 ///
 /// The person behind the calling principal never may. The person in `on_behalf_of` may only if the
-/// policy set `self_approval` when the request was created.
+/// policy set `self_approval` when the request was created, and never in Slack, because agents are
+/// given their users' Slack sessions.
 pub(super) fn may_approve(
     request: &Request,
     approver: &Actor,
     people: &People,
 ) -> Result<(), Error> {
+    let may_confirm_own = request.self_approval && !people.is_slack_user(&approver.principal);
     match check_trusted_and_not_requester(request, approver, people) {
-        Err(Error::RequestedForCaller) if request.self_approval => Ok(()),
+        Err(Error::RequestedForCaller) if may_confirm_own => Ok(()),
         checked => checked,
     }
 }
@@ -234,8 +236,31 @@ impl Approval {
 
 #[cfg(test)]
 mod tests {
+    use approval_api::names::{Alias, OnBehalfOf};
+
     use super::*;
     use crate::approval::State;
+
+    #[test]
+    fn self_approval_does_not_apply_in_slack() {
+        let approval = Approval::example().with_request(|request| {
+            request.self_approval = true;
+            request.operation.on_behalf_of = Some(OnBehalfOf::parse("sam@x").unwrap());
+        });
+        let with_slack = People::default().with_slack();
+
+        for (principal, address, people, expected) in [
+            ("slack:U1", "sam@x", &with_slack, Err(Error::RequestedForCaller)),
+            ("slack:U2", "kim@x", &with_slack, Ok(())),
+            ("corp:00u1", "sam@x", &with_slack, Ok(())),
+            // A JWT issuer with the name `slack`.
+            ("slack:U1", "sam@x", &People::default(), Ok(())),
+        ] {
+            let actor =
+                Actor::new(Principal::parse(principal).unwrap(), Alias::parse(address).ok());
+            assert_eq!(may_approve(&approval.request, &actor, people), expected, "{principal}");
+        }
+    }
 
     #[test]
     fn verdict_counts_only_if_it_brings_the_quorum_closer() {

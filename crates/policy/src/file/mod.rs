@@ -39,7 +39,7 @@ mod warnings;
 
 pub use self::{
     descriptors::{ReadFile, named_files},
-    names::{KnownNames, TokenNames, unknown_names},
+    names::{KnownNames, TokenNames, unknown_names, unlisted_slack_users},
     warnings::{unbound_groups, warnings},
 };
 

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::Principal;
-use approval_core::approval::case_fold::fold;
+use approval_core::approval::{case_fold::fold, people::SLACK};
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    GroupPattern,
-    parse::document::{self, FileError},
+    GroupPattern, Policy, SlackListing,
+    parse::document::{self, FileError, FileErrors},
 };
 
 /// The authenticator whose subjects and groups are all in one file.
@@ -100,6 +100,26 @@ pub fn unknown_names(text: &str, known: &KnownNames) -> Vec<FileError> {
     warnings
 }
 
+/// Warns about each Slack user in a valid policy whose entry in `[[people]]` is missing or
+/// incomplete. `policy` was parsed from `text`.
+pub fn unlisted_slack_users(text: &str, policy: &Policy, listing: &SlackListing) -> Vec<FileError> {
+    let Ok(file) = document::read::<NamesInFile>(text) else { return Vec::new() };
+    let mut seen = BTreeSet::new();
+    let mut warnings = FileErrors::of(text);
+
+    // Entries come first, so that a warning has the line that needs the change.
+    for written in file.people.iter().chain(&file.bindings).flat_map(|table| &table.principals) {
+        let Ok(user) = Principal::parse(written.get_ref().as_str()) else { continue };
+        if user.authenticator() == SLACK
+            && seen.insert(written.get_ref())
+            && let Err(why) = listing.check_entry(policy, &user)
+        {
+            warnings.add(&written.span(), format!("{user} cannot decide in Slack, because {why}"));
+        }
+    }
+    warnings.finish().err().unwrap_or_default()
+}
+
 impl KnownNames {
     /// No message advises removing an entry of `distrusted`, because that would make the earlier
     /// verdicts of a stolen credential count again.
@@ -187,6 +207,31 @@ mod tests {
                 let line = format!("line {}: ", text.split(';').count());
                 let [warning] = &found[..] else { panic!("{text}: {found:?}") };
                 assert!(warning.starts_with(&line) && warning.contains(why), "{text}: {warning}");
+            }
+        }
+    }
+
+    #[test]
+    fn incomplete_slack_entries_are_reported_once_at_their_line() {
+        let binding =
+            "[[bindings]]; role = 'viewer'; workspaces = ['*']; principals = ['slack:U1']";
+        let entry = "[[people]]; name = 'a'; principals = ['slack:U1']";
+
+        for (people, page, expected) in [
+            (String::new(), None, Some((4, "no entry"))),
+            (entry.to_owned(), None, Some((7, "address"))),
+            (format!("{entry}; aliases = ['a@x']"), Some("corp"), Some((7, "\"corp:\""))),
+            (format!("{entry}; aliases = ['a@x']"), None, None),
+        ] {
+            let text = format!("{binding}; {people};").replace(';', "\n");
+            let listing = SlackListing { page_authenticator: page.map(str::to_owned) };
+
+            let found = unlisted_slack_users(&text, &file::parse(&text).unwrap(), &listing);
+
+            assert_eq!(found.len(), expected.iter().len(), "{people}: {found:?}");
+            for (warning, (line, words)) in found.iter().zip(expected) {
+                assert_eq!(warning.line, line);
+                assert!(warning.message.contains(words), "{warning}");
             }
         }
     }

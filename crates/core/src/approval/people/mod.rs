@@ -21,6 +21,9 @@ mod disjoint_sets;
 mod index;
 pub mod target;
 
+/// The authenticator of people who decide in Slack, as in `slack:U0123ABCD`.
+pub const SLACK: &str = "slack";
+
 /// Separates the values of an issuer's `alias_claim` when a token has several.
 const ALIAS_SEPARATOR: &str = "; ";
 
@@ -36,6 +39,8 @@ pub struct People {
     index: Arc<PeopleIndex>,
     /// Applies to one approval: see [`People::with_lapses`].
     lapses: Vec<Lapse>,
+    /// See [`People::with_slack`].
+    has_slack: bool,
 }
 
 /// Something that an approver had when they gave their verdict, and has lost since.
@@ -96,7 +101,31 @@ impl People {
     /// Indexes the people of a policy.
     pub fn new(listed: Vec<Person>, distrusted: Vec<Principal>) -> Self {
         let index = Arc::new(PeopleIndex::new(&listed, &distrusted));
-        Self { index, listed: listed.into(), distrusted: distrusted.into(), lapses: Vec::new() }
+        Self {
+            index,
+            listed: listed.into(),
+            distrusted: distrusted.into(),
+            lapses: Vec::new(),
+            has_slack: false,
+        }
+    }
+
+    /// The same people, on a server where they can decide in Slack. On other servers, [`SLACK`] can
+    /// be the name of an ordinary JWT issuer.
+    pub fn with_slack(&self) -> Self {
+        Self { has_slack: true, ..self.clone() }
+    }
+
+    /// Whether a principal gives its verdicts in Slack's dialogs.
+    pub fn is_slack_user(&self, principal: &Principal) -> bool {
+        self.has_slack && principal.authenticator() == SLACK
+    }
+
+    /// The person whose entry lists exactly this principal.
+    pub fn entry_of(&self, principal: &Principal) -> Option<&Person> {
+        self.candidates([fold(principal.as_str())])
+            .map(|(_, person)| person)
+            .find(|person| person.principals.contains(principal))
     }
 
     /// The same people, for counting the verdicts of the approval that has these lapses.
@@ -312,6 +341,11 @@ impl ResolvedActor<'_> {
 }
 
 impl Person {
+    /// Whether this is the name or an alias of the person, in any case.
+    pub fn is_called(&self, name: &Alias) -> bool {
+        self.has_name(&fold(name.as_str()))
+    }
+
     /// Whether this is the folded name or an alias of the person.
     fn has_name(&self, alias: &str) -> bool {
         self.aliases.iter().chain([&self.name]).any(|name| fold(name.as_str()) == alias)
