@@ -24,7 +24,7 @@ pub use approval_store::{
 /// Callers and their roles.
 pub mod auth {
     pub use approval_engine::auth::{
-        Caller, CurrentPolicy, Identity, PASSKEYS, Scope, SignIn,
+        Caller, CurrentPolicy, Identity, PASSKEYS, Scope, SignIn, SlackUsers,
         jwt::{ExpectedLogin, Issuers},
         permissions::Rpc,
     };

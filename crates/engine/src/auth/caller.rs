@@ -41,7 +41,8 @@ pub struct VerdictInput {
 }
 
 /// An authenticated caller, making a call under the current policy. It comes only from a credential
-/// ([`Access::authenticate`]), or from a session ([`SignIn::caller`](super::SignIn::caller)).
+/// ([`Access::authenticate`]), from a session ([`SignIn::caller`](super::SignIn::caller)), or from
+/// a Slack user ([`SlackUsers::caller`](super::SlackUsers::caller)).
 ///
 /// Its holder can read it:
 ///
@@ -139,7 +140,10 @@ impl Caller {
     pub fn certificate(&self) -> Option<&Certificate> {
         match &self.credential {
             Credential::Certificate(certificate) => Some(certificate),
-            Credential::Token(_) | Credential::Jwt(_) | Credential::Session(_) => None,
+            Credential::Token(_)
+            | Credential::Jwt(_)
+            | Credential::Session(_)
+            | Credential::Slack(_) => None,
         }
     }
 
@@ -212,7 +216,7 @@ impl Caller {
         let is_valid = match &self.credential {
             Credential::Token(_) | Credential::Certificate(_) => true,
             Credential::Jwt(verified) => access.issuers.is_valid(verified, now),
-            Credential::Session(_) => false,
+            Credential::Session(_) | Credential::Slack(_) => false,
         };
         // A reload replaces the policy together with the credentials.
         is_valid

@@ -13,6 +13,7 @@ pub use self::{
     current_policy::CurrentPolicy,
     scope::{ReadScope, Scope},
     sign_in::SignIn,
+    slack_users::SlackUsers,
 };
 use self::{
     commit_permissions::Commits,
@@ -32,6 +33,7 @@ pub mod mtls;
 pub mod permissions;
 mod scope;
 mod sign_in;
+mod slack_users;
 pub mod tokens;
 
 pub use approval_evidence::passkey::PASSKEYS;
@@ -61,6 +63,8 @@ enum Credential {
     Jwt(Arc<Verified>),
     /// A session of the inbox page.
     Session(Box<Identity>),
+    /// A press of a button in Slack.
+    Slack(Box<Identity>),
 }
 
 /// The credentials that came with a call. They are secret, so there is no `Debug`.
@@ -191,6 +195,20 @@ impl Access {
             }
             Credential::Jwt(verified) => self.issuers.revalidate(verified, now),
             Credential::Session(identity) => self.still_signed_in(identity, now),
+            Credential::Slack(identity) => self.still_listed(identity, now),
+        }
+    }
+
+    /// A Slack user is valid until they expire or the policy no longer lists them.
+    fn still_listed(&self, identity: &Identity, now: Timestamp) -> Result<Identity, Error> {
+        let Identity { principal, alias, expires, .. } = identity;
+        let is_listed = alias
+            .as_ref()
+            .is_some_and(|address| self.policy.check_slack_user(principal, address).is_ok());
+        if is_listed && expires.is_some_and(|expires| now < expires) {
+            Ok(identity.clone())
+        } else {
+            Err(Error::Unauthenticated)
         }
     }
 
