@@ -2,8 +2,9 @@
 //! earlier request.
 //!
 //! A requester can make that take megabytes of memory and a large part of a second. So only a
-//! request's own page, `/review`, `show` and the prompt of `approve` use this crate, which
-//! `scripts/check-architecture` checks. Lists and messages use [`approval_display::summary`].
+//! request's own page, `/review`, Slack's dialog, `show` and the prompt of `approve` use this
+//! crate, which `scripts/check-architecture` checks. Lists and messages use
+//! [`approval_display::summary`].
 
 pub mod block;
 pub mod comparison;
@@ -12,5 +13,6 @@ mod highlight;
 mod key_paths;
 mod outline;
 pub mod parameters;
+pub mod routine;
 mod tree;
 mod yaml_line;
