@@ -4,6 +4,7 @@ use approval_api::{
     escape::quoted,
     proto::{Approval, Stop, Verdict},
 };
+use approval_core::approval::people::SLACK;
 
 /// Stands for a requester whose name was erased.
 pub const ERASED_REQUESTER: &str = "someone (erased)";
@@ -19,7 +20,8 @@ const MAX_ROW_ALIAS_CHARS: usize = 40;
 pub struct Actor {
     /// The identity, which may be opaque: `corp:00u1abcd`.
     pub principal: String,
-    /// The name that people know: `sam@corp.example`. Empty if none is stored.
+    /// The name that people know: `sam@corp.example`. Empty if none is stored. Most views show it
+    /// instead of the principal, so a Slack user's is followed by `via Slack`.
     pub alias: String,
 }
 
@@ -40,7 +42,9 @@ impl Actor {
 
     /// `alias` is empty if there is none.
     pub fn new(principal: &str, alias: &str) -> Self {
-        Self { principal: quoted(principal), alias: quoted(alias) }
+        let is_slack_user = principal.split_once(':').is_some_and(|(prefix, _)| prefix == SLACK);
+        let source = if is_slack_user && !alias.is_empty() { " via Slack" } else { "" };
+        Self { principal: quoted(principal), alias: quoted(alias) + source }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -183,6 +187,12 @@ mod tests {
             assert_eq!(RowRequester::new(&approval).text(), expected);
             assert!(requester(&approval).contains(subject));
         }
+    }
+
+    #[test]
+    fn only_a_slack_user_is_shown_via_slack() {
+        assert_eq!(Actor::new("slack:U1", "sam@x").name(), "sam@x via Slack");
+        assert_eq!(Actor::new("corp:00u1", "sam@x via Slack").name(), "\"sam@x via Slack\"");
     }
 
     #[test]
