@@ -60,7 +60,7 @@ jobs:
           rustup toolchain install "$version" --profile minimal
           cargo "+$version" check --workspace --all-targets --locked
           # Alone, a crate lacks the features that other crates of the workspace enable.
-          for crate in api core evidence routes policy display runtime store engine service inbox notify ext-authz client cli; do
+          for crate in api core evidence routes policy display runtime store engine service inbox notify slack ext-authz client cli; do
             cargo "+$version" check --package "approval-$crate" --locked
           done
 

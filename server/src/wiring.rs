@@ -5,10 +5,11 @@
 //! | ext-authz | the service and the traffic counts |
 //! | notify | the deliveries and the current policy |
 //! | inbox | the service, the logins, and [`SignIn`] |
+//! | slack | the service, and [`SlackUsers`] |
 
 use std::{sync::Arc, time::Duration};
 
-use approval_engine::auth::{CurrentPolicy, SignIn};
+use approval_engine::auth::{CurrentPolicy, SignIn, SlackUsers};
 use approval_ext_authz::{AuthorizationService, Proxy, ReportService, Traffic, forward_auth};
 use approval_inbox as inbox;
 use approval_notify::{Delays, EndpointGroup, Notifier};
@@ -38,11 +39,13 @@ pub struct Extensions {
     pub inbox: Option<inbox::Settings>,
     pub notify: Vec<EndpointGroup>,
     pub notify_delays: Delays,
+    /// `None` if people do not decide in Slack.
+    pub slack: Option<approval_slack::Settings>,
 }
 
 /// Starts the service with all extensions. It accepts calls once it [runs](Server::run).
 pub async fn start(settings: Settings, extensions: Extensions) -> Server {
-    let Extensions { proxy, inbox, notify, notify_delays } = extensions;
+    let Extensions { proxy, inbox, notify, notify_delays, slack } = extensions;
     let store = settings.store.clone();
     let access = settings.access.clone();
     let public_url = inbox.as_ref().map(|inbox| inbox.public_url.clone());
@@ -55,16 +58,28 @@ pub async fn start(settings: Settings, extensions: Extensions) -> Server {
         notify_delays,
         store.deliveries(),
         CurrentPolicy::new(access.clone()),
-        public_url,
+        public_url.clone(),
         inbox.as_ref().is_some_and(inbox::Settings::has_passkeys),
         server.approvals().draining(),
-    );
+    )
+    .with_review_button(slack.is_some());
     let notifications = AbortOnDropHandle::new(tokio::spawn(notifier.run()));
     server.add_shutdown_task(async {
         if let Err(failure) = notifications.await {
             tracing::error!(%failure, "the notification task exited early");
         }
     });
+
+    if let Some(slack) = slack {
+        let users = SlackUsers::new(access.clone());
+        let serving = approval_slack::serve(slack, server.approvals(), users, public_url);
+        let decisions = AbortOnDropHandle::new(tokio::spawn(serving));
+        server.add_shutdown_task(async {
+            if let Err(failure) = decisions.await {
+                tracing::error!(%failure, "the task for decisions in Slack exited early");
+            }
+        });
+    }
 
     if let Some(inbox) = inbox {
         let sign_in = SignIn::new(access);

@@ -23,8 +23,8 @@ const MAX_QUEUED_LINES: usize = 10_000;
 /// The longest time that a stalled reader can delay the exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Silences the database driver at `debug` level, where it would log statement parameters.
-const DRIVER_LOG_FILTER: &str = "tokio_postgres=warn";
+/// Silences libraries whose detailed levels would log statement parameters, or Slack's payloads.
+const LIBRARY_LOG_FILTERS: [&str; 2] = ["tokio_postgres=warn", "tungstenite=warn"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -44,10 +44,8 @@ pub fn init(format: LogFormat) {
 
 fn init_with(format: LogFormat, writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    let filter = match DRIVER_LOG_FILTER.parse() {
-        Ok(quiet) => filter.add_directive(quiet),
-        Err(_) => filter,
-    };
+    let quiet = LIBRARY_LOG_FILTERS.iter().filter_map(|directive| directive.parse().ok());
+    let filter = quiet.fold(filter, EnvFilter::add_directive);
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
     // Otherwise the logger would report a failed write on stderr, and panic. `serve &` outlives its
     // terminal.

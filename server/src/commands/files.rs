@@ -18,7 +18,7 @@ use approval_engine::auth::{
 };
 use approval_notify::{config::NotifyConfig, routing_warnings};
 use approval_policy::{
-    Policy,
+    Policy, SlackListing,
     file::{self, KnownNames},
     proxy_config::ProxyConfig,
 };
@@ -141,6 +141,8 @@ struct AccessFiles {
     tokens: Option<PathBuf>,
     mtls: Option<mtls::SubjectKind>,
     issuers: Vec<ConfiguredIssuer>,
+    /// `None`: people do not decide in Slack.
+    slack: Option<SlackListing>,
     /// The known names without the tokens, which each read supplies.
     known_names: KnownNames,
     /// Their filters are compared with each policy.
@@ -224,6 +226,7 @@ impl AccessFiles {
             tokens: config.auth.tokens.as_ref().map(|tokens| tokens.file.clone()),
             mtls: config.auth.mtls.as_ref().map(|mtls| mtls.subject),
             issuers: issuers.collect::<Result<_>>()?,
+            slack: config.slack_listing(),
             known_names: KnownNames {
                 authenticators: config.authenticators(),
                 issuers_with_groups: config.issuers_with_groups(),
@@ -281,6 +284,10 @@ impl AccessFiles {
                 let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);
                 let mut warnings = self.name_warnings(&policy, &tokens);
                 warnings.extend(routing_warnings(&self.endpoints, &policy));
+                let policy = match self.slack.clone() {
+                    Some(listing) => policy.with_slack(listing),
+                    None => policy,
+                };
                 let access = Access::new(tokens, issuers, self.mtls, Arc::new(policy));
                 Ok(CheckedFiles { access, fingerprint, warnings })
             }
@@ -292,6 +299,9 @@ impl AccessFiles {
         let known = KnownNames { tokens: Some(tokens.names()), ..self.known_names.clone() };
         let mut warnings = file::unbound_groups(policy.text(), policy);
         warnings.extend(file::unknown_names(policy.text(), &known));
+        if let Some(listing) = &self.slack {
+            warnings.extend(file::unlisted_slack_users(policy.text(), policy, listing));
+        }
         warnings.iter().map(|warning| format!("{}: {warning}", self.policy.display())).collect()
     }
 }

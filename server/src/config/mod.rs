@@ -9,14 +9,17 @@ use std::{
 };
 
 use approval_api::text_file;
+use approval_core::approval::people::SLACK;
 use approval_engine::auth::{PASSKEYS, mtls, tokens};
 use approval_inbox::config::InboxConfig;
 use approval_notify::config::NotifyConfig;
 use approval_policy::{
+    SlackListing,
     parse::document::{self, InvalidTable},
     proxy_config::ProxyConfig,
 };
 use approval_runtime::{logs::LogFormat, tls::TlsConfig};
+use approval_slack::config::SlackConfig;
 use jiff::SignedDuration;
 use serde::Deserialize;
 use toml::{Table, Value};
@@ -105,6 +108,8 @@ pub struct AuthConfig {
     pub jwt: BTreeMap<String, JwtConfig>,
     /// Client certificates.
     pub mtls: Option<MtlsConfig>,
+    /// People who decide in Slack. They cannot call the API, so this alone is not enough.
+    pub slack: Option<SlackConfig>,
 }
 
 /// `[auth.tokens]`
@@ -200,6 +205,7 @@ impl Config {
         for issuer in self.auth.jwt.values_mut() {
             issuer.jwks.resolve_path(dir);
         }
+        self.auth.slack = self.auth.slack.map(|slack| slack.resolve_paths(dir));
         self.server.tls = self.server.tls.map(|tls| tls.resolve_paths(dir));
         self.database = self.database.resolve_paths(dir)?;
         self.inbox = self.inbox.map(|inbox| inbox.resolve_paths(dir));
@@ -220,6 +226,9 @@ impl Config {
                 files.push(file.clone());
             }
         }
+        if let Some(SlackConfig { token_file, app_token_file, .. }) = self.auth.slack.clone() {
+            files.extend([token_file, app_token_file]);
+        }
         if let Some(TlsConfig { cert, key, client_ca }) = self.server.tls.clone() {
             files.extend([cert, key].into_iter().chain(client_ca));
         }
@@ -236,6 +245,7 @@ impl Config {
         for (name, is_configured) in [
             (tokens::AUTHENTICATOR, self.auth.tokens.is_some()),
             (mtls::AUTHENTICATOR, self.auth.mtls.is_some()),
+            (SLACK, self.auth.slack.is_some()),
             // The sample policy of `dev` names passkeys, for a later start with `--public-url`.
             (PASSKEYS, self.is_dev || self.inbox.as_ref().is_some_and(InboxConfig::has_passkeys)),
         ] {
@@ -250,6 +260,16 @@ impl Config {
     pub fn issuers_with_groups(&self) -> BTreeSet<String> {
         let issuers = self.auth.jwt.iter().filter(|(_, issuer)| issuer.groups_claim.is_some());
         issuers.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// What `[[people]]` must list for a Slack user. `None` if people do not decide in Slack.
+    pub fn slack_listing(&self) -> Option<SlackListing> {
+        self.auth.slack.as_ref()?;
+
+        let login = self.inbox.as_ref().map(|inbox| inbox.login.clone());
+        let issuer = login.as_ref().and_then(|login| self.auth.jwt.get(login));
+        let has_aliases = issuer.is_some_and(|issuer| issuer.alias_claim.is_some());
+        Some(SlackListing { page_authenticator: if has_aliases { None } else { login } })
     }
 
     fn check(&self) -> Result<(), String> {
@@ -272,6 +292,12 @@ impl Config {
             return Err(
                 "auth.mtls needs server.tls.client_ca, which verifies certificates".to_owned()
             );
+        }
+
+        if self.auth.slack.is_some() && self.auth.jwt.contains_key(SLACK) {
+            return Err("auth.slack and auth.jwt.slack would share the principals slack:ID; \
+                        rename the issuer, also in the policy"
+                .to_owned());
         }
 
         if drain_grace.is_negative() {

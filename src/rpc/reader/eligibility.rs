@@ -29,6 +29,22 @@ impl Reader<'_> {
         self.caller.confirm(&approval.request, Timestamp::now()).is_err()
     }
 
+    /// Whether the caller may deny without a cooldown, which the requester must not.
+    pub fn may_ask_for_change(&self, approval: &Approval) -> bool {
+        let command = self.caller.verdict(VerdictInput {
+            decision: Decision::Deny,
+            reason: Text::empty(),
+            request_hash: None,
+            last_run: None,
+            allow_retry: true,
+            signature: None,
+        });
+        let people = &self.people_for(approval);
+        self.may_deny(approval) == Eligibility::Allowed
+            && self.caller.may_approve()
+            && apply(approval, None, &command, None, people, self.now).answer.is_ok()
+    }
+
     pub(super) fn may_deny(&self, approval: &Approval) -> Eligibility {
         if approval.state() != State::Pending || approval.has_expired(self.now) {
             Eligibility::NotPending

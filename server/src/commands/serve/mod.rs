@@ -244,6 +244,7 @@ async fn prepare(
         None => None,
     };
     let notify = config.notify.iter().map(EndpointGroup::read).collect::<Result<_>>()?;
+    let slack = config.auth.slack.as_ref().map(approval_slack::Settings::read).transpose()?;
     warn_of_abandoned_backlogs(config, &store).await;
 
     let settings = Settings {
@@ -257,7 +258,7 @@ async fn prepare(
         readiness,
         drain_grace,
     };
-    Ok((settings, Extensions { proxy, inbox, notify, notify_delays: Delays::default() }))
+    Ok((settings, Extensions { proxy, inbox, notify, notify_delays: Delays::default(), slack }))
 }
 
 /// Opens the listener of the inbox page.
