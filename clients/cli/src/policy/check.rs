@@ -7,7 +7,7 @@ use approval_api::{names::Action, selector::Selector};
 use approval_command::files;
 use approval_core::approval::describe_quorum;
 use approval_policy::{
-    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule,
+    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule, SlackListing,
     file::{self, KnownNames},
     severity::Severity,
 };
@@ -77,6 +77,12 @@ fn warnings(file: &Path, text: &str, policy: &Policy, config: Option<&Config>) -
             tokens: tokens.ok(),
         };
         warnings.extend(file::unknown_names(text, &known));
+    }
+
+    // Only a configuration can tell that `slack` is the name of a JWT issuer instead.
+    let slack = config.map_or(Some(SlackListing::default()), |config| config.slack.clone());
+    if let Some(listing) = &slack {
+        warnings.extend(file::unlisted_slack_users(text, policy, listing));
     }
 
     let warnings = warnings.iter().map(|warning| format!("{}: {warning}", file.display()));

@@ -9,8 +9,9 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use approval_api::text_file;
 use approval_command::files::{self, FileErrors};
+use approval_core::approval::people::SLACK;
 use approval_evidence::passkey::PASSKEYS;
-use approval_policy::{file::TokenNames, parse::document, proxy_config::ProxyConfig};
+use approval_policy::{SlackListing, file::TokenNames, parse::document, proxy_config::ProxyConfig};
 use serde::{Deserialize, de::IgnoredAny};
 
 /// Top-level keys that a policy has and a configuration does not.
@@ -26,6 +27,8 @@ pub(super) struct Config {
     pub(super) authenticators: BTreeSet<String>,
     /// The JWT issuers that have a `groups_claim`.
     pub(super) issuers_with_groups: BTreeSet<String>,
+    /// `None` if people do not decide in Slack.
+    pub(super) slack: Option<SlackListing>,
     tokens: Option<PathBuf>,
 }
 
@@ -44,11 +47,13 @@ struct AuthTable {
     tokens: FileTable,
     mtls: Option<IgnoredAny>,
     jwt: BTreeMap<String, IssuerTable>,
+    slack: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
 struct IssuerTable {
     groups_claim: Option<String>,
+    alias_claim: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -92,6 +97,14 @@ impl Config {
             document::parse(&text).map_err(|error| anyhow!("{name}: {error}"))?;
         let dir = file.parent().unwrap_or(Path::new("."));
 
+        let page_has_aliases =
+            auth.jwt.get(&inbox.login).is_some_and(|issuer| issuer.alias_claim.is_some());
+        let page_authenticator = if inbox.login.is_empty() || page_has_aliases {
+            None
+        } else {
+            Some(inbox.login.clone())
+        };
+
         let issuers_with_groups = auth
             .jwt
             .iter()
@@ -102,6 +115,7 @@ impl Config {
         for (name, is_configured) in [
             ("tokens", auth.tokens.file.is_some()),
             ("mtls", auth.mtls.is_some()),
+            (SLACK, auth.slack.is_some()),
             (PASSKEYS, inbox.login == PASSKEYS),
         ] {
             if is_configured {
@@ -114,6 +128,7 @@ impl Config {
             proxy,
             authenticators,
             issuers_with_groups,
+            slack: auth.slack.map(|_| SlackListing { page_authenticator }),
             tokens: auth.tokens.file.map(|file| dir.join(file)),
         })
     }
