@@ -6,5 +6,6 @@ mod managed_postgres;
 mod notify;
 mod performance;
 mod production;
+mod slack_decisions;
 mod small_team;
 mod telemetry;

@@ -29,12 +29,19 @@ use tokio::{
     sync::oneshot,
 };
 
-pub use self::{chat::Message, sdk::check_with_sdk};
+pub use self::{
+    chat::Message,
+    sdk::check_with_sdk,
+    socket_mode::{APP_TOKEN, TICKET},
+    views::Dialog,
+};
 
 mod blocks;
 mod chat;
 mod sdk;
+mod socket_mode;
 mod users;
+mod views;
 
 pub const BOT_TOKEN: &str = "xoxb-fake-bot-token";
 pub const TEAM: &str = "T0123ABCD";
@@ -89,6 +96,8 @@ pub struct Workspace {
     /// Releases the call that is held.
     held: Option<oneshot::Sender<()>>,
     violations: Vec<String>,
+    socket_mode: socket_mode::SocketMode,
+    views: views::Views,
     /// The length of a second, for the rate limits.
     second: Duration,
 }
@@ -184,6 +193,9 @@ impl Drop for Slack {
 
 impl Workspace {
     fn run(&mut self, method: &str, token: &str, arguments: &Arguments) -> Outcome {
+        if method == "apps.connections.open" {
+            return self.open_connection(token);
+        }
         if token != BOT_TOKEN {
             return Err("invalid_auth");
         }
@@ -193,6 +205,9 @@ impl Workspace {
             "chat.update" => self.update_message(arguments),
             "users.info" => self.user_info(arguments),
             "users.lookupByEmail" => self.look_up_by_email(arguments),
+            "users.info" => self.user_info(arguments),
+            "views.open" => self.open_view(arguments),
+            "views.update" => self.update_view(arguments),
             _ => Err(self.violation("unknown_method", method)),
         }
     }

@@ -1,0 +1,183 @@
+//! What a dialog shows and offers.
+
+use approval_client::proto::ApprovalState;
+use serde_json::json;
+
+use super::*;
+use crate::{
+    harness::request,
+    requests::{delete_workspace, for_person, with_reason},
+    samples::series::execute,
+    slack::Fault,
+    snapshot::assert_snapshot,
+};
+
+fn without_expiry(dialog: &Dialog) -> String {
+    let expiry = regex::Regex::new("expires .* UTC").unwrap();
+    expiry.replace_all(&dialog.text(), "expires TIME").into_owned()
+}
+
+#[tokio::test]
+async fn routine_request_is_shown_in_full_and_approved_once() {
+    let site = Site::new().await;
+    let call = for_person("sam", with_reason("It arrived broken.", refund("A-17", 1499)));
+    let id = site.request(call.clone()).await;
+
+    let dialog = site.review(ALICE, &id).await;
+    assert_eq!(dialog.controls(), ALL_CONTROLS);
+    assert_says(&dialog, "amount: 14.99 EUR (sent as 1499)");
+    assert_says(&dialog, "card: visa-4242");
+    site.assert_undecided(&id).await;
+
+    let outcome = site.slack.approve(&dialog).await;
+
+    assert_snapshot!("routine", without_expiry(&dialog) + "\n" + &without_expiry(&outcome));
+    let approval = site.backend.require_approved(call.clone()).await;
+    assert_eq!(approval.id, id);
+    assert_eq!(site.approvers(&id).await, ["slack:U0ALICE"]);
+    assert_ne!(site.request(call).await, id);
+}
+
+#[tokio::test]
+async fn dialog_has_no_parameters_and_no_approve_unless_it_is_routine_and_complete() {
+    let site = Site::new().await;
+    let long_reason = "a\n".repeat(41);
+
+    for (action, context, reason, cause) in [
+        ("severe", json!({"a": "VALUE"}), "", "high severity"),
+        ("migrate", json!({"sql": "DROP TABLE VALUE"}), "", "a warning"),
+        ("apply", json!({"before": "a", "after": "VALUE"}), "", "a diff"),
+        ("run", json!({"command": "echo VALUE"}), "", "a shell command"),
+        ("run", json!({"command": "rm -rf /srv/VALUE"}), "", "a warning"),
+        ("secret_write", json!({"request": {"query": "a=VALUE"}}), "", "a query"),
+        ("secret_write", json!({"request": {"body_sha256": "VALUE"}}), "", "a warning"),
+        ("secret_write", json!({"sql": "VALUE\n".repeat(40)}), "", "too long"),
+        ("secret_write", json!({"sql": "VALUE ".repeat(500)}), "", "too long"),
+        ("secret_write", json!({"a": "VALUE"}), &long_reason, "too long"),
+    ] {
+        let id = site.request(with_reason(reason, request_with("w1", action, context))).await;
+
+        let dialog = site.review(ALICE, &id).await;
+
+        assert_says(&dialog, cause);
+        assert_says(&dialog, &format!("approvalctl show {id}"));
+        assert_hides(&dialog, "VALUE");
+        assert_eq!(dialog.controls(), DENY_CONTROLS, "{action}");
+
+        assert_refused(&site.slack.approve(&dialog).await, cause);
+        site.assert_undecided(&id).await;
+    }
+}
+
+#[tokio::test]
+async fn action_with_confirm_is_not_even_denied_in_slack() {
+    let site = Site::new().await;
+    let id = site.request(request_with("w1", "confirmed", json!({"a": "VALUE"}))).await;
+
+    let dialog = site.review(ALICE, &id).await;
+
+    assert_says(&dialog, "it needs a fresh sign-in");
+    assert_hides(&dialog, "VALUE");
+    assert_eq!(dialog.controls(), NO_CONTROLS);
+
+    // Not even a dialog that was made with a stolen token gets past the service.
+    let mut forged = dialog.clone();
+    let shown = json!({
+        "user_id": ALICE,
+        "namespace": "default",
+        "id": id,
+        "request_hash": site.viewer.get(&id).await.unwrap().request_hash,
+        "last_run_id": "",
+        "has_approve": true,
+    });
+    forged.view["private_metadata"] = json!(shown.to_string());
+    assert_refused(&site.slack.approve(&forged).await, "fresh sign-in");
+    assert_refused(&site.slack.deny(&forged, "no").await, "requires a login");
+    site.assert_undecided(&id).await;
+}
+
+#[tokio::test]
+async fn slack_user_fills_no_place_of_a_required_group() {
+    let site = Site::new().await;
+    let id = site.request(request("w1", "grouped")).await;
+
+    let dialog = site.review(ALICE, &id).await;
+
+    assert_snapshot!("group_required", without_expiry(&dialog));
+    assert_eq!(dialog.controls(), DENY_CONTROLS);
+    assert_refused(&site.slack.approve(&dialog).await, "a member of a group");
+    site.assert_undecided(&id).await;
+}
+
+#[tokio::test]
+async fn requesters_text_stays_literal() {
+    let site = Site::new().await;
+    let markup = "<!channel> <https://a.example|ok> ``` *b* :smile: &lt;";
+    let context = json!({"order": markup, "amount": 1, "currency": "EUR", "note": "a\u{202e}b"});
+    let id = site.request(with_reason(markup, request_with(markup, "refund", context))).await;
+
+    let dialog = site.review(ALICE, &id).await;
+
+    assert_says(&dialog, &format!("\norder: {markup}\n"));
+    assert_says(&dialog, &format!("\n> {markup}\n"));
+    assert_says(&dialog, "note: a\\u{202e}b");
+    let blocks = dialog.view["blocks"].as_array().unwrap();
+    for block in blocks.iter().filter(|block| block.to_string().contains("<!channel>")) {
+        let parts = block["elements"][0]["elements"].as_array().unwrap();
+        assert_eq!(block["type"], "rich_text");
+        assert!(parts.iter().all(|part| part["type"] == "text"), "{block}");
+    }
+}
+
+#[tokio::test]
+async fn dialog_shows_the_last_run_and_is_void_after_the_next() {
+    let site = Site::new().await;
+    let bob = site.server.caller("bob").await;
+    execute(&site.backend, &bob, refund("A-17", 100)).await;
+    let id = site.request(refund("A-17", 200)).await;
+
+    let dialog = site.review(ALICE, &id).await;
+    assert_says(&dialog, "Note: Last run for this order: Refund order A-17 in w1");
+    assert_eq!(dialog.controls(), ALL_CONTROLS);
+
+    execute(&site.backend, &bob, refund("A-17", 300)).await;
+
+    assert_refused(&site.slack.approve(&dialog).await, "Another operation of this series ran");
+    site.assert_undecided(&id).await;
+    let reopened = site.review(ALICE, &id).await;
+    assert_says(&reopened, "Warning: Refund order A-17 in w1 ran");
+    assert_eq!(reopened.controls(), DENY_CONTROLS);
+}
+
+#[tokio::test]
+async fn dialog_that_slack_refuses_loses_approve() {
+    let site = Site::new().await;
+    let id = site.request(refund("A-17", 1499)).await;
+    site.slack.fail_once("views.update", Fault::Error("invalid_blocks"));
+
+    let dialog = site.review(ALICE, &id).await;
+
+    assert_says(&dialog, "Slack refused to display it");
+    assert_hides(&dialog, "visa-4242");
+    assert_eq!(dialog.controls(), DENY_CONTROLS);
+    assert_refused(&site.slack.approve(&dialog).await, "did not offer it");
+
+    site.slack.deny(&dialog, "no").await;
+    assert_eq!(site.viewer.state(&id).await, ApprovalState::Denied);
+}
+
+#[tokio::test]
+async fn dialog_opens_before_the_lookup_and_delays_nobody_else() {
+    let site = Site::new().await;
+    let id = site.request(delete_workspace("w1")).await;
+    site.slack.fail_once("users.info", Fault::Hang);
+
+    let placeholder = site.slack.press_review(KIM, &format!("default/{id}")).await;
+    crate::poll::eventually("the lookup hangs", async || {
+        !site.slack.calls("users.info").is_empty()
+    })
+    .await;
+
+    assert_eq!(site.review(ALICE, &id).await.controls(), ALL_CONTROLS);
+    assert_says(&placeholder, "Loading");
+}
