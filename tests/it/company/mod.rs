@@ -7,5 +7,6 @@ mod pages;
 mod questions;
 mod revocations;
 mod routing;
+mod slack_decisions;
 mod status;
 mod week;

@@ -1,0 +1,36 @@
+//! The payments team decides refunds in Slack.
+
+use approval_client::proto::{ApprovalState, Decision};
+use serde_json::json;
+use tonic::Code;
+
+use super::fixture::{Company, PRIYA, TOMAS, policy};
+use crate::{
+    documents::read,
+    harness::{assert_error, request_with},
+    slack::Slack,
+};
+
+#[tokio::test]
+async fn large_refund_needs_two_people_wherever_they_sign_in() {
+    let slack = Slack::start();
+    slack.add_user("U0PRIYA01", &PRIYA.address());
+    slack.add_user("U0TOMAS01", &TOMAS.address());
+    let policy = policy() + &read("examples/company/slack-policy.toml");
+    let company = Company::with(&policy, &slack.auth_section()).await;
+    let context = json!({"amount": 250_000, "currency": "EUR", "order": "A-17"});
+    let call = request_with("payments-eu", "refund", context);
+    let id = company.support_agent.require_pending(call.clone()).await.id;
+
+    let target = &format!("default/{id}");
+    let dialog = slack.review("U0PRIYA01", target).await;
+    assert!(dialog.text().contains(&company.url(&format!("/approvals/{id}"))), "{}", dialog.text());
+    slack.approve(&dialog).await;
+
+    let again = company.caller(PRIYA).await.decide(&id, Decision::Approve).await;
+    assert_error(again, Code::FailedPrecondition, "ALREADY_COUNTED");
+    assert_eq!(company.support_agent.state(&id).await, ApprovalState::Pending);
+
+    slack.approve(&slack.review("U0TOMAS01", target).await).await;
+    assert_eq!(company.support_agent.require_approved(call).await.id, id);
+}
