@@ -94,7 +94,7 @@ impl CoverageCheck {
         start: Instant,
         draining: CancellationToken,
     ) -> Option<Self> {
-        let for_people = endpoints.filter(|endpoint| endpoint.kind != EndpointKind::Webhook);
+        let for_people = endpoints.filter(|endpoint| endpoint.is_for_approvers());
         let coverage = Coverage(for_people.cloned().collect());
         if coverage.0.is_empty() || coverage.complete().any(|logs| *logs == Selector::All) {
             return None;

@@ -205,7 +205,6 @@ impl Workspace {
             "chat.update" => self.update_message(arguments),
             "users.info" => self.user_info(arguments),
             "users.lookupByEmail" => self.look_up_by_email(arguments),
-            "users.info" => self.user_info(arguments),
             "views.open" => self.open_view(arguments),
             "views.update" => self.update_view(arguments),
             _ => Err(self.violation("unknown_method", method)),

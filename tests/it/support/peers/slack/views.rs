@@ -162,12 +162,6 @@ impl Slack {
 }
 
 impl Workspace {
-    /// Unlike a lookup by address, it also finds deactivated users and outsiders.
-    pub(super) fn user_info(&mut self, arguments: &Arguments) -> Outcome {
-        let user = arguments.get("user").and_then(|id| self.user(id));
-        user.map(|user| json!({"user": user})).ok_or("user_not_found")
-    }
-
     pub(super) fn open_view(&mut self, arguments: &Arguments) -> Outcome {
         let trigger_id = arguments.get("trigger_id").cloned().unwrap_or_default();
         let Some(user) = self.views.triggers.remove(&trigger_id) else {
