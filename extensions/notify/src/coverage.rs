@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::{EndpointKind, NotifyConfig},
+    config::NotifyConfig,
     routing::RequestFilter,
     worker::MAX_READ_SIZE,
 };
