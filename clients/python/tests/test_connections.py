@@ -4,6 +4,7 @@ import math
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -73,7 +74,7 @@ def test_gates_start_with_different_servers(run):
 def test_token_and_certificates_may_have_a_byte_order_mark(run, tmp_path):
     secure, ca_file, token_file = run["secure"], tmp_path / "ca.pem", tmp_path / "token"
     ca_file.write_text(secure["ca_certificates"], encoding="utf-8-sig")
-    token_file.write_text(run["tokens"]["backend"] + "\r\n", encoding="utf-8-sig")
+    token_file.write_text(Path(run["tokens"]["backend"]).read_text().strip() + "\r\n", encoding="utf-8-sig")
 
     tls = Tls(ca_file=ca_file, server_name=secure["name"])
     with closing(Gate(secure["url"], token_file, tls=tls, deadline=60)) as gate:

@@ -408,7 +408,7 @@ cooldown until 1970-01-01 01:00:00 UTC";
             (json!({"type": "CANCELLED", "cancellation": {"cause": "STOP", "id": stop}}), stop),
             (
                 json!({"type": "CANCELLED", "cancellation": {"cause": "RESTORE"}}),
-                "because a backup was restored",
+                "because the database was restored or has failed over",
             ),
             (json!({"type": "EXPIRED"}), "the approval expired"),
         ] {

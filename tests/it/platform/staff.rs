@@ -16,12 +16,13 @@ async fn stop_names_its_namespace_and_says_that_the_others_keep_running() {
     phone.check().await;
     assert_text(&phone.text_on_screen().await, &warning, &[]);
     phone.press("link", "Everything that I can stop").await;
-    phone.see("Stop everything in the namespace default?").await;
+    phone.see("matches nobody so far: everything in the namespace default").await;
     phone.picture("platform-staff-stop-check").await;
     assert_text(&phone.text_on_screen().await, &warning, &["coding agent"]);
     phone.run("await page.getByLabel('Reason for stopping').fill('Prompt injection')").await;
     phone.press("button", "Stop everything in the namespace default").await;
-    phone.see("Stopped: everything in the namespace default").await;
+    phone.see("Stop something else").await;
+    phone.see("Stop matches nobody so far: everything in the namespace default").await;
     phone.picture("platform-staff-stopped").await;
     assert_text(&phone.text_on_screen().await, &warning, &[]);
     platform.hold(User::Member.deletes(LIDAR)).await;

@@ -90,7 +90,8 @@ async fn a_failed_round_does_not_count_as_a_run() {
         ALTER TABLE approval_authority.open_approvals RENAME TO hidden_too";
     owner.batch_execute(hide).await.unwrap();
     let began = Instant::now();
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let builder = ServerBuilder::new(&database.url).config("[retention]\nevents = '90d'\n");
+    let mut process = builder.spawn().await;
     let admin = process.admin().await;
     let problems = ["cannot read due", "cannot delete", "cannot count"];
     let mut log = String::new();
