@@ -116,6 +116,7 @@ fn other_approvers(approval: &Approval, name: fn(&str) -> String) -> Vec<String>
 
     let mut names: Vec<String> =
         approvers.principals.iter().map(|one| name(subject(one))).collect();
+    names.extend(approvers.slack_users.iter().map(|one| name(one)));
     names.extend(approvers.groups.iter().map(|one| format!("anyone in {}", name(subject(one)))));
     if !approvers.workspaces.is_empty() {
         let workspaces: Vec<String> = approvers.workspaces.iter().map(|one| name(one)).collect();

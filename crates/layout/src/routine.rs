@@ -7,8 +7,12 @@ use approval_api::{
     proto::{ActionPolicy, Approval},
 };
 use approval_shell::field;
+use unicode_bidi::{BidiClass, bidi_class};
 
-use super::parameters::{Parameters, Row};
+use super::{
+    comparison::Comparison,
+    parameters::{Change, Parameters, Row, ValueLine},
+};
 
 const MAX_LINES: usize = 40;
 
@@ -18,12 +22,17 @@ pub const MAX_CHARS: usize = 2_800;
 /// A larger context is not even laid out. JSON needs at most six bytes for a character.
 const MAX_CONTEXT_BYTES: usize = 6 * MAX_CHARS;
 
+/// A longer line may wrap on a phone.
+const MAX_UNWRAPPED_BYTES: usize = 30;
+
 /// Why a request needs its own page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotRoutine {
     HighSeverity,
     /// It has a warning or a label, as those that "Select all" leaves out.
     Flagged,
+    /// The page flags it within its group.
+    Unusual,
     /// Plain text cannot mark the changes.
     Diff,
     /// A command can hold a secret under any name, so it must not leave the service.
@@ -31,6 +40,10 @@ pub enum NotRoutine {
     /// The same goes for the query of a proxied request.
     Query,
     TooLong,
+    /// The end of a wrapped line could look like another parameter.
+    Ambiguous,
+    /// Plain text cannot isolate it, so it would reorder the numbers and words around it.
+    RightToLeft,
 }
 
 impl NotRoutine {
@@ -39,10 +52,13 @@ impl NotRoutine {
         match self {
             Self::HighSeverity => "it has high severity",
             Self::Flagged => "it has a warning or a flag",
+            Self::Unusual => "it is unlike the requester's other requests",
             Self::Diff => "it has a diff",
             Self::ShellCommand => "it runs a shell command",
             Self::Query => "its URL has a query",
             Self::TooLong => "it is too long to show here in full",
+            Self::Ambiguous => "part of a value could be mistaken for another parameter",
+            Self::RightToLeft => "it has right-to-left text, which could appear out of order",
         }
     }
 }
@@ -73,8 +89,52 @@ pub fn parameters(
         return Err(NotRoutine::Query);
     }
 
-    let text = plain_text(&Parameters::new(context, rule).rows);
-    if is_short(&text) { Ok(text) } else { Err(NotRoutine::TooLong) }
+    checked(plain_text(&Parameters::new(context, rule).rows)?)
+}
+
+/// How a routine request differs from the last run of its series: a heading, and the lines of a
+/// diff, which may be empty. The parameters alone would not show that a field was removed. `None`
+/// if nothing has run.
+pub fn changes(
+    request: (&Approval, &Context),
+    earlier: Option<(&Approval, &Context)>,
+    rule: &ActionPolicy,
+) -> Result<Option<(String, String)>, NotRoutine> {
+    if request.0.last_run().is_none() {
+        return Ok(None);
+    }
+    match earlier {
+        Some((_, context)) if context.as_str().len() > MAX_CONTEXT_BYTES => {
+            return Err(NotRoutine::TooLong);
+        }
+        Some((_, context)) if has_query(context) => return Err(NotRoutine::Query),
+        Some(_) | None => {}
+    }
+    let Some(comparison) = Comparison::new(request, earlier, rule) else { return Ok(None) };
+
+    let mut lines = Vec::new();
+    for line in comparison.changes.iter().flat_map(|section| &section.lines) {
+        let sign = match line.change {
+            Change::Same => "  ",
+            Change::Removed => "- ",
+            Change::Added => "+ ",
+        };
+        lines.push(block_line(sign, line)?);
+    }
+
+    let heading = format!("{}: {}", comparison.heading, comparison.summary);
+    Ok(Some((heading, checked(lines.join("\n"))?)))
+}
+
+/// Refuses a text that a dialog cannot show in full and in order.
+pub fn checked(text: String) -> Result<String, NotRoutine> {
+    if !is_short(&text) {
+        return Err(NotRoutine::TooLong);
+    }
+    if text.chars().any(|c| matches!(bidi_class(c), BidiClass::R | BidiClass::AL | BidiClass::AN)) {
+        return Err(NotRoutine::RightToLeft);
+    }
+    Ok(text)
 }
 
 /// Whether a text has at most 40 lines and [`MAX_CHARS`].
@@ -94,21 +154,34 @@ fn has_query(context: &Context) -> bool {
 
 /// The lines of a block are indented, and those of a string have a bar, so that none looks like
 /// another parameter.
-fn plain_text(rows: &[Row]) -> String {
+fn plain_text(rows: &[Row]) -> Result<String, NotRoutine> {
     let mut lines = Vec::new();
     for Row { name, line, block } in rows {
         let Some(block) = block else {
-            lines.push(format!("{name}: {}", line.text));
+            lines.push(unambiguous(format!("{name}: {}", line.text), 1)?);
             continue;
         };
 
-        lines.push(format!("{name}:"));
+        lines.push(unambiguous(format!("{name}:"), 0)?);
         for line in &block.lines {
-            let bar = if line.is_verbatim { "| " } else { "" };
-            lines.push(format!("  {}{bar}{}", line.indent(), line.text));
+            lines.push(block_line("  ", line)?);
         }
     }
-    lines.join("\n")
+    Ok(lines.join("\n"))
+}
+
+fn block_line(prefix: &str, line: &ValueLine) -> Result<String, NotRoutine> {
+    let bar = if line.is_verbatim { "| " } else { "" };
+    let names = usize::from(!line.is_verbatim && !line.text.starts_with('"'));
+    unambiguous(format!("{prefix}{}{bar}{}", line.indent(), line.text), names)
+}
+
+/// Refuses a line that may wrap and has more than `names` places that look like `name: value`.
+fn unambiguous(line: String, names: usize) -> Result<String, NotRoutine> {
+    if line.len() > MAX_UNWRAPPED_BYTES && line.matches(": ").count() > names {
+        return Err(NotRoutine::Ambiguous);
+    }
+    Ok(line)
 }
 
 #[cfg(test)]
@@ -127,6 +200,28 @@ mod tests {
     fn routine_string_cannot_imitate_another_parameter() {
         let context = json!({"n": 1, "sql": "DELETE FROM a\u{202e}\nn: 2"});
         assert_eq!(shown(&context).unwrap(), "n: 1\nsql:\n  | DELETE FROM a\\u{202e}\n  | n: 2");
+    }
+
+    #[test]
+    fn line_that_may_wrap_into_another_parameter_is_not_routine() {
+        let padded = "x".repeat(30) + " amount: 5";
+
+        for context in [
+            json!({"note": padded}),
+            json!({"note": format!("a\n{padded}")}),
+            json!({"notes": [padded, padded, padded, padded]}),
+            json!({"items": [{"note": padded}]}),
+            json!({padded.clone(): 1}),
+        ] {
+            assert_eq!(shown(&context), Err(NotRoutine::Ambiguous), "{context}");
+        }
+        assert!(shown(&json!({"note": "Re: order 5"})).is_ok());
+        assert!(shown(&json!({"url": "https://shop.example/orders/1234567890"})).is_ok());
+    }
+
+    #[test]
+    fn right_to_left_text_is_not_routine() {
+        assert_eq!(shown(&json!({"move": "א 100 - 200"})), Err(NotRoutine::RightToLeft));
     }
 
     #[test]

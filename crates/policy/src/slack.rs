@@ -3,20 +3,24 @@
 //! A Slack id has no name in common with the person's other principals, so an unlisted one would
 //! count as a second person. An address alone proves nothing, because Slack's admins can change it.
 //! So one entry of `[[people]]` must list both.
+//!
+//! The entry must also list the person's principal at the identity provider. Its subject is often
+//! opaque, and backends put it into `on_behalf_of`, where no address would reveal it as their own.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::{Alias, Principal};
 use approval_core::approval::people::{Person, SLACK};
 
-use super::Policy;
+use super::{Policy, Role};
 
 /// What `[[people]]` must list for a Slack user, under a server's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlackListing {
-    /// The authenticator of the inbox page, if its principals have no alias. Only such a principal
-    /// in the entry then tells that somebody on the page and in Slack is one person.
+    /// The authenticator of the inbox page, if there is one.
     pub page_authenticator: Option<String>,
+    /// The names of the JWT issuers. Without a page, approvers may still sign in at one of them.
+    pub issuers: BTreeSet<String>,
 }
 
 /// What `[[people]]` lacks for a Slack user.
@@ -26,12 +30,15 @@ pub enum Unlisted {
     Id,
     #[error("the entry of [[people]] with this Slack id lacks the person's address in Slack")]
     Address,
-    /// Holds the [page's authenticator](SlackListing::page_authenticator).
+    /// Holds the authenticator with which approvers sign in.
     #[error(
-        "the entry of [[people]] with this Slack id lacks the person's principal on the inbox \
-         page, which starts with \"{0}:\""
+        "the entry of [[people]] with this Slack id lacks the principal with which the person \
+         signs in elsewhere, which starts with \"{0}:\""
     )]
-    PagePrincipal(String),
+    SignIn(String),
+    /// Slack often uses the same single sign-on, so the thief may have both accounts.
+    #[error("the policy distrusts the principal with which the person signs in elsewhere")]
+    Distrusted,
 }
 
 impl SlackListing {
@@ -53,13 +60,43 @@ impl SlackListing {
             return Err(Unlisted::Address);
         }
 
+        let sign_ins: Vec<&Principal> =
+            person.principals.iter().filter(|one| self.is_sign_in(one.authenticator())).collect();
+        if sign_ins.is_empty() {
+            return match self.required_authenticator(policy) {
+                Some(name) => Err(Unlisted::SignIn(name.clone())),
+                None => Ok(()),
+            };
+        }
+
+        if sign_ins.iter().all(|one| policy.people.is_distrusted(one)) {
+            return Err(Unlisted::Distrusted);
+        }
+        Ok(())
+    }
+
+    fn is_sign_in(&self, authenticator: &str) -> bool {
         match &self.page_authenticator {
-            Some(page) if !person.principals.iter().any(|one| one.authenticator() == page) => {
-                Err(Unlisted::PagePrincipal(page.clone()))
-            }
-            Some(_) | None => Ok(()),
+            Some(page) => authenticator == page,
+            None => self.issuers.contains(authenticator),
         }
     }
+
+    /// The page's authenticator, or else an issuer that has approvers. An issuer for workloads has
+    /// no accounts of people.
+    fn required_authenticator(&self, policy: &Policy) -> Option<&String> {
+        self.page_authenticator
+            .as_ref()
+            .or_else(|| self.issuers.iter().find(|issuer| has_approvers_of(policy, issuer)))
+    }
+}
+
+fn has_approvers_of(policy: &Policy, issuer: &str) -> bool {
+    let prefix = format!("{issuer}:");
+    policy.bindings().iter().filter(|binding| binding.role == Role::Approver).any(|binding| {
+        let principals = binding.principals.iter().map(Principal::to_string);
+        principals.chain(binding.group_names()).any(|name| name.starts_with(&prefix))
+    })
 }
 
 impl Policy {
@@ -90,7 +127,10 @@ mod tests {
     const ALICE: &str = "[[people]]; name = 'alice'; principals = ['slack:U1']; aliases = ['a@x']";
 
     fn policy(text: &str, page_authenticator: Option<&str>) -> Policy {
-        let listing = SlackListing { page_authenticator: page_authenticator.map(str::to_owned) };
+        let listing = SlackListing {
+            page_authenticator: page_authenticator.map(str::to_owned),
+            issuers: ["corp".to_owned(), "k8s".to_owned()].into(),
+        };
         file::parse(&format!("{text};").replace(';', "\n")).unwrap().with_slack(listing)
     }
 
@@ -118,12 +158,31 @@ mod tests {
     }
 
     #[test]
-    fn slack_entry_needs_the_pages_principal_if_that_has_no_alias() {
+    fn slack_entry_needs_a_trusted_principal_of_the_page() {
         let incomplete = check(&policy(ALICE, Some("corp")), "slack:U1", "a@x");
-        assert_eq!(incomplete, Err(Unlisted::PagePrincipal("corp".to_owned())));
+        assert_eq!(incomplete, Err(Unlisted::SignIn("corp".to_owned())));
 
         let complete = ALICE.replace("'slack:U1'", "'slack:U1', 'corp:00u1'");
         assert_eq!(check(&policy(&complete, Some("corp")), "slack:U1", "a@x"), Ok(()));
+
+        let stolen = policy(&format!("distrusted = ['corp:00u1']; {complete}"), Some("corp"));
+        assert_eq!(check(&stolen, "slack:U1", "a@x"), Err(Unlisted::Distrusted));
+    }
+
+    #[test]
+    fn without_a_page_slack_entry_needs_a_principal_of_the_approvers_issuer() {
+        let missing = Err(Unlisted::SignIn("corp".to_owned()));
+
+        for (binding, expected) in [
+            ("role = 'approver'; groups = ['corp:sre']", missing.clone()),
+            ("role = 'approver'; principals = ['corp:00u2']", missing),
+            ("role = 'approver'; principals = ['tokens:bob']", Ok(())),
+            ("role = 'requester'; principals = ['k8s:agent']", Ok(())),
+        ] {
+            let text =
+                format!("{ALICE}; [[bindings]]; {binding}; workspaces = ['*']; actions = ['*']");
+            assert_eq!(check(&policy(&text, None), "slack:U1", "a@x"), expected, "{binding}");
+        }
     }
 
     #[test]

@@ -23,11 +23,7 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    config::NotifyConfig,
-    routing::RequestFilter,
-    worker::MAX_READ_SIZE,
-};
+use crate::{config::NotifyConfig, routing::RequestFilter, worker::MAX_READ_SIZE};
 
 /// The check's name in the table of endpoints. No configured endpoint can have it.
 pub const COVERAGE_ENDPOINT: &str = "*coverage";

@@ -9,6 +9,7 @@ use approval_api::{
 };
 use approval_core::{approval::Decision, error::Error};
 use approval_display::{notices::no_longer_gated, suggested_command};
+use approval_layout::routine::NotRoutine;
 use approval_policy::Unlisted;
 use approval_service::{
     extension::{
@@ -26,6 +27,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
+    group,
     modal::{Link, Modal, REASON_ID, Shown},
     press::{Choice, Press},
     review::{Review, state},
@@ -252,7 +254,12 @@ impl Dialogs {
         let _turn = self.service.turns().queue(caller.principal(), Class::Read).turn().await;
         let request = self.service.visible(caller, namespace, id).await?;
         let reader = self.service.detailed_reader(caller, &request).await?;
-        Ok(Review::new(&request, &reader))
+        let review = Review::new(&request, &reader);
+
+        if review.parameters.is_ok() && group::is_unusual(&self.service, caller, &request).await? {
+            return Ok(review.not_routine(NotRoutine::Unusual));
+        }
+        Ok(review)
     }
 
     async fn update(&self, view_id: &str, modal: &Modal) -> Result<(), ApiError> {

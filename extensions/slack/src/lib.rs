@@ -35,6 +35,7 @@ use self::{
 
 pub mod config;
 mod dialogs;
+mod group;
 mod modal;
 mod press;
 mod review;

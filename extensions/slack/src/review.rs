@@ -2,12 +2,15 @@
 
 use approval_api::{
     escape::{exact, prose},
-    proto::{Approval, ApprovalState, Decision, Eligibility, NoticeKind},
+    proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility, NoticeKind},
 };
 use approval_core::approval::ApprovalView;
 use approval_display::{self as display, StatusLine, capitalised};
 use approval_layout::routine::{self, MAX_CHARS, NotRoutine};
-use approval_service::{proto::policy::presentation, rpc::reader::Reader};
+use approval_service::{
+    proto::{convert, policy::presentation},
+    rpc::reader::Reader,
+};
 
 use crate::modal::{Link, Modal, Shown};
 
@@ -18,7 +21,7 @@ pub(crate) struct Review {
     /// What a dialog for this person shows now.
     pub(crate) shown: Shown,
     /// The parameters if the person may approve here, or else the sentences that say why not.
-    pub(crate) parameters: Result<String, String>,
+    pub(crate) parameters: Result<Parameters, String>,
     /// The title as in the channel, without commands and queries.
     channel_title: String,
     effect: String,
@@ -27,6 +30,13 @@ pub(crate) struct Review {
     quotations: Vec<(String, String)>,
     may_deny: bool,
     may_ask_for_change: bool,
+}
+
+/// The lines of a routine request.
+pub(crate) struct Parameters {
+    values: String,
+    /// The heading and the lines of a comparison with the last run of its series.
+    changes: Option<(String, String)>,
 }
 
 impl Review {
@@ -47,13 +57,9 @@ impl Review {
         let quotations = quotations(&approval);
 
         let parameters = match view.approve() {
-            Eligibility::Allowed => {
-                routine::parameters(&approval, &operation.context, &presentation(&rule))
-                    .and_then(|parameters| check_length(&facts, &quotations).map(|()| parameters))
-                    .map_err(|why| {
-                        format!("You cannot approve this in Slack, because {}.", why.cause())
-                    })
-            }
+            Eligibility::Allowed => parameters(request, &approval, reader, &presentation(&rule))
+                .and_then(|lines| check_text(&approval.title, &facts, &quotations).map(|()| lines))
+                .map_err(why_not_routine),
             eligibility => Err(why_ineligible(eligibility, &approval)),
         };
 
@@ -77,6 +83,12 @@ impl Review {
         }
     }
 
+    /// The same dialog without the parameters and *Approve*.
+    pub(crate) fn not_routine(self, why: NotRoutine) -> Self {
+        let shown = Shown { has_approve: false, ..self.shown };
+        Self { shown, parameters: Err(why_not_routine(why)), ..self }
+    }
+
     /// Whether the person's approval is on record, so that another press changes nothing.
     pub(crate) fn is_approved_by(&self, principal: &str) -> bool {
         let mut verdicts = self.approval.verdicts.iter();
@@ -84,7 +96,7 @@ impl Review {
     }
 
     pub(crate) fn modal(&self, link: &Link) -> Modal {
-        let parameters = match &self.parameters {
+        let Parameters { values, changes } = match &self.parameters {
             Ok(parameters) => parameters,
             Err(why) => return self.modal_without_approve(why, link),
         };
@@ -97,9 +109,14 @@ impl Review {
             modal = modal.quotation(label, words);
         }
 
+        modal = modal
+            .heading(if values.is_empty() { "No parameters" } else { "Parameters" })
+            .code(values);
+        if let Some((heading, lines)) = changes {
+            modal = modal.heading(heading).code(lines);
+        }
+
         modal
-            .heading(if parameters.is_empty() { "No parameters" } else { "Parameters" })
-            .code(parameters)
             .approve_button()
             .link(link)
             .deny_form(self.may_ask_for_change)
@@ -131,6 +148,21 @@ pub(crate) fn state(approval: &Approval) -> String {
     let StatusLine { word, note, .. } =
         display::state_with_expiry(approval, display::deadline(approval));
     if note.is_empty() { capitalised(word) } else { format!("{}: {note}", capitalised(word)) }
+}
+
+fn parameters(
+    request: &ApprovalView,
+    approval: &Approval,
+    reader: &Reader<'_>,
+    rule: &ActionPolicy,
+) -> Result<Parameters, NotRoutine> {
+    let context = &request.request.operation.context;
+    let values = routine::parameters(approval, context, rule)?;
+
+    let earlier = reader.compared();
+    let earlier_summary = earlier.map(|one| convert::summary(one, reader.caller().policy()));
+    let earlier = earlier_summary.as_ref().zip(earlier.map(|one| &one.request.operation.context));
+    Ok(Parameters { values, changes: routine::changes((approval, context), earlier, rule)? })
 }
 
 fn facts(approval: &Approval, breadcrumbs: &[String]) -> Vec<(&'static str, String)> {
@@ -166,17 +198,17 @@ fn quotations(approval: &Approval) -> Vec<(String, String)> {
 }
 
 /// A dialog with *Approve* shortens nothing, so the text above the parameters must be short too.
-fn check_length(
+fn check_text(
+    title: &str,
     facts: &[(&str, String)],
     quotations: &[(String, String)],
 ) -> Result<(), NotRoutine> {
     let facts: Vec<&str> = facts.iter().map(|(_, value)| value.as_str()).collect();
+    routine::checked(format!("{title}\n{}", facts.join("\n")))?;
+
+    // Each quotation is a block of its own, so it can be in any language.
     let quoted: Vec<&str> = quotations.iter().map(|(_, words)| words.as_str()).collect();
-    if routine::is_short(&facts.join("\n")) && routine::is_short(&quoted.join("\n")) {
-        Ok(())
-    } else {
-        Err(NotRoutine::TooLong)
-    }
+    if routine::is_short(&quoted.join("\n")) { Ok(()) } else { Err(NotRoutine::TooLong) }
 }
 
 fn shortened(text: &str) -> String {
@@ -186,6 +218,10 @@ fn shortened(text: &str) -> String {
     }
 }
 
+fn why_not_routine(why: NotRoutine) -> String {
+    format!("You cannot approve this in Slack, because {}.", why.cause())
+}
+
 /// Some obstacles exist only in Slack, so the usual sentence would mislead.
 fn why_ineligible(eligibility: Eligibility, approval: &Approval) -> String {
     match eligibility {
@@ -193,8 +229,8 @@ fn why_ineligible(eligibility: Eligibility, approval: &Approval) -> String {
             "You cannot decide this in Slack, because it needs a fresh sign-in.".to_owned()
         }
         Eligibility::GroupRequired => {
-            "You cannot approve this in Slack, because it needs a member \
-                                       of a group, and you have no groups here."
+            "You cannot approve this in Slack, because it needs a member of a group, and \
+             you have no groups here."
                 .to_owned()
         }
         Eligibility::RequestedForCaller if approval.self_approval => {

@@ -266,10 +266,10 @@ impl Config {
     pub fn slack_listing(&self) -> Option<SlackListing> {
         self.auth.slack.as_ref()?;
 
-        let login = self.inbox.as_ref().map(|inbox| inbox.login.clone());
-        let issuer = login.as_ref().and_then(|login| self.auth.jwt.get(login));
-        let has_aliases = issuer.is_some_and(|issuer| issuer.alias_claim.is_some());
-        Some(SlackListing { page_authenticator: if has_aliases { None } else { login } })
+        Some(SlackListing {
+            page_authenticator: self.inbox.as_ref().map(|inbox| inbox.login.clone()),
+            issuers: self.auth.jwt.keys().cloned().collect(),
+        })
     }
 
     fn check(&self) -> Result<(), String> {

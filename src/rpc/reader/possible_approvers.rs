@@ -36,6 +36,13 @@ impl Reader<'_> {
         let own = self.caller.actor();
         let (mut principals, groups) = policy.remaining_approvers(approval, self.path(approval));
         principals.retain(|one| !policy.people().are_same_person(&Actor::without_alias(one), &own));
+        let (slack_users, principals): (Vec<_>, Vec<_>) =
+            principals.into_iter().partition(|one| policy.people().is_slack_user(one));
+        let slack_users = slack_users
+            .into_iter()
+            .filter_map(|user| Some(policy.people().entry_of(user)?.name.as_str().to_owned()))
+            .filter(|name| !principals.iter().any(|one| one.subject() == name.as_str()))
+            .collect();
         // A group from placeholders consists of ids, and can reveal a hidden ancestor.
         let (from_placeholders, groups): (Vec<_>, Vec<_>) =
             groups.iter().partition(|group| policy.is_placeholder_group(group));
@@ -43,6 +50,7 @@ impl Reader<'_> {
         let mut approvers = PossibleApprovers {
             principals: with_distinct_subjects(principals),
             groups: with_distinct_subjects(groups),
+            slack_users,
             ..PossibleApprovers::default()
         };
         if !from_placeholders.is_empty() {
@@ -69,12 +77,15 @@ fn with_distinct_subjects<'a>(names: impl IntoIterator<Item = &'a Principal>) ->
 }
 
 fn abridged(mut approvers: PossibleApprovers) -> PossibleApprovers {
-    let PossibleApprovers { principals, groups, workspaces, omitted_count } = &mut approvers;
-    let entries = principals.len() + groups.len() + usize::from(!workspaces.is_empty());
+    let PossibleApprovers { principals, slack_users, groups, workspaces, omitted_count } =
+        &mut approvers;
+    let entries =
+        principals.len() + slack_users.len() + groups.len() + usize::from(!workspaces.is_empty());
     if entries > MAX_ENTRIES {
         let kept = MAX_ENTRIES - 1;
         principals.truncate(kept);
-        groups.truncate(kept - principals.len());
+        slack_users.truncate(kept - principals.len());
+        groups.truncate(kept - principals.len() - slack_users.len());
         workspaces.clear();
         *omitted_count = (entries - kept).try_into().unwrap_or(i32::MAX);
     }
@@ -97,7 +108,7 @@ mod tests {
                 principals: names(principals),
                 groups: names(groups),
                 workspaces: names(workspaces),
-                omitted_count: 0,
+                ..PossibleApprovers::default()
             });
 
             let lengths = [short.principals.len(), short.groups.len(), short.workspaces.len()];

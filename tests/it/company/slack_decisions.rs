@@ -7,9 +7,14 @@ use tonic::Code;
 use super::fixture::{Company, PRIYA, TOMAS, policy};
 use crate::{
     documents::read,
+    edit::Edit,
     harness::{assert_error, request_with},
-    slack::Slack,
+    notify::until_followed,
+    poll::until_some,
+    slack::{CHANNEL, Slack},
 };
+
+const TOKEN_FILES: &str = "token_file = \"slack-bot\"\napp_token_file = \"slack-app\"\n";
 
 #[tokio::test]
 async fn large_refund_needs_two_people_wherever_they_sign_in() {
@@ -17,15 +22,27 @@ async fn large_refund_needs_two_people_wherever_they_sign_in() {
     slack.add_user("U0PRIYA01", &PRIYA.address());
     slack.add_user("U0TOMAS01", &TOMAS.address());
     let policy = policy() + &read("examples/company/slack-policy.toml");
-    let company = Company::with(&policy, &slack.auth_section()).await;
+    let config = read("examples/company/slack.toml")
+        .must_replace(
+            TOKEN_FILES,
+            slack.auth_section().trim_start().trim_start_matches("[auth.slack]\n"),
+        )
+        .must_replace("token_file = \"slack-bot\"\n", &slack.config_keys());
+    let company = Company::with(&policy, &config).await;
+    until_followed(&company.database, "payments-app").await;
     let context = json!({"amount": 250_000, "currency": "EUR", "order": "A-17"});
     let call = request_with("payments-eu", "refund", context);
     let id = company.support_agent.require_pending(call.clone()).await.id;
 
-    let target = &format!("default/{id}");
+    let message =
+        until_some("the request is announced", async || slack.messages(CHANNEL).pop()).await;
+    let target = message.button("review").unwrap()["value"].as_str().unwrap();
     let dialog = slack.review("U0PRIYA01", target).await;
     assert!(dialog.text().contains(&company.url(&format!("/approvals/{id}"))), "{}", dialog.text());
     slack.approve(&dialog).await;
+
+    let waiting = company.caller(PRIYA).await.get(&id).await.unwrap();
+    assert_eq!(waiting.possible_approvers().unwrap().slack_users, [TOMAS.name]);
 
     let again = company.caller(PRIYA).await.decide(&id, Decision::Approve).await;
     assert_error(again, Code::FailedPrecondition, "ALREADY_COUNTED");

@@ -53,7 +53,6 @@ struct AuthTable {
 #[derive(Deserialize)]
 struct IssuerTable {
     groups_claim: Option<String>,
-    alias_claim: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -97,13 +96,10 @@ impl Config {
             document::parse(&text).map_err(|error| anyhow!("{name}: {error}"))?;
         let dir = file.parent().unwrap_or(Path::new("."));
 
-        let page_has_aliases =
-            auth.jwt.get(&inbox.login).is_some_and(|issuer| issuer.alias_claim.is_some());
-        let page_authenticator = if inbox.login.is_empty() || page_has_aliases {
-            None
-        } else {
-            Some(inbox.login.clone())
-        };
+        let slack = auth.slack.map(|_| SlackListing {
+            page_authenticator: Some(inbox.login.clone()).filter(|login| !login.is_empty()),
+            issuers: auth.jwt.keys().cloned().collect(),
+        });
 
         let issuers_with_groups = auth
             .jwt
@@ -128,7 +124,7 @@ impl Config {
             proxy,
             authenticators,
             issuers_with_groups,
-            slack: auth.slack.map(|_| SlackListing { page_authenticator }),
+            slack,
             tokens: auth.tokens.file.map(|file| dir.join(file)),
         })
     }

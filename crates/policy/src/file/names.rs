@@ -224,7 +224,10 @@ mod tests {
             (format!("{entry}; aliases = ['a@x']"), None, None),
         ] {
             let text = format!("{binding}; {people};").replace(';', "\n");
-            let listing = SlackListing { page_authenticator: page.map(str::to_owned) };
+            let listing = SlackListing {
+                page_authenticator: page.map(str::to_owned),
+                ..SlackListing::default()
+            };
 
             let found = unlisted_slack_users(&text, &file::parse(&text).unwrap(), &listing);
 

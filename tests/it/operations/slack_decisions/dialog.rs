@@ -8,7 +8,7 @@ use crate::{
     harness::request,
     requests::{delete_workspace, for_person, with_reason},
     samples::series::execute,
-    slack::Fault,
+    slack::{Fault, check_with_sdk},
     snapshot::assert_snapshot,
 };
 
@@ -54,6 +54,8 @@ async fn dialog_has_no_parameters_and_no_approve_unless_it_is_routine_and_comple
         ("secret_write", json!({"sql": "VALUE\n".repeat(40)}), "", "too long"),
         ("secret_write", json!({"sql": "VALUE ".repeat(500)}), "", "too long"),
         ("secret_write", json!({"a": "VALUE"}), &long_reason, "too long"),
+        ("secret_write", json!({"a": "VALUE ".repeat(6) + "b: 1"}), "", "another parameter"),
+        ("secret_write", json!({"a": "VALUE א 1 - 2"}), "", "right-to-left"),
     ] {
         let id = site.request(with_reason(reason, request_with("w1", action, context))).await;
 
@@ -67,6 +69,43 @@ async fn dialog_has_no_parameters_and_no_approve_unless_it_is_routine_and_comple
         assert_refused(&site.slack.approve(&dialog).await, cause);
         site.assert_undecided(&id).await;
     }
+}
+
+#[tokio::test]
+async fn request_that_is_unlike_the_rest_needs_the_page() {
+    let site = Site::new().await;
+    let production = site.request(delete_workspace("payments-prod")).await;
+    let open = site.review(ALICE, &production).await;
+    let mut previews = Vec::new();
+    for number in 1..=5 {
+        previews.push(site.request(delete_workspace(&format!("preview-{number}"))).await);
+    }
+
+    let dialog = site.review(ALICE, &production).await;
+
+    assert_says(&dialog, "it is unlike the requester's other requests");
+    assert_eq!(dialog.controls(), DENY_CONTROLS);
+    assert_refused(&site.slack.approve(&open).await, "unlike");
+    site.assert_undecided(&production).await;
+    assert_eq!(site.review(ALICE, &previews[0]).await.controls(), ALL_CONTROLS);
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn slacks_sdk_accepts_every_kind_of_dialog() {
+    let site = Site::new().await;
+    let routine = site.request(with_reason("Broken", refund("A-17", 1499))).await;
+    let severe = site.request(request("w1", "severe")).await;
+
+    let dialog = site.review(ALICE, &routine).await;
+    let views = [
+        site.review(ALICE, &severe).await.view,
+        site.review(MALLORY, &routine).await.view,
+        site.slack.approve(&dialog).await.view,
+        dialog.view,
+    ];
+
+    assert_eq!(check_with_sdk(&views).await, Ok(()));
 }
 
 #[tokio::test]
@@ -112,7 +151,7 @@ async fn slack_user_fills_no_place_of_a_required_group() {
 #[tokio::test]
 async fn requesters_text_stays_literal() {
     let site = Site::new().await;
-    let markup = "<!channel> <https://a.example|ok> ``` *b* :smile: &lt;";
+    let markup = "<!channel> <https://a.example|ok> ``` *b* &lt; :smile:";
     let context = json!({"order": markup, "amount": 1, "currency": "EUR", "note": "a\u{202e}b"});
     let id = site.request(with_reason(markup, request_with(markup, "refund", context))).await;
 
@@ -138,6 +177,8 @@ async fn dialog_shows_the_last_run_and_is_void_after_the_next() {
 
     let dialog = site.review(ALICE, &id).await;
     assert_says(&dialog, "Note: Last run for this order: Refund order A-17 in w1");
+    assert_says(&dialog, "Compared with the last run: 1 line removed, 1 added");
+    assert_says(&dialog, "\n- amount: 1.00 EUR");
     assert_eq!(dialog.controls(), ALL_CONTROLS);
 
     execute(&site.backend, &bob, refund("A-17", 300)).await;

@@ -44,7 +44,7 @@ async fn incomplete_entries_are_reported_by_check_serve_and_each_reload() {
 }
 
 #[tokio::test]
-async fn entry_needs_the_pages_principal_if_its_issuer_has_no_alias_claim() {
+async fn entry_needs_the_pages_principal() {
     let provider = Provider::start().await;
     let sign_on = provider.config(unused_host());
     let mut site = Site::with(|server, _| server.config(&sign_on)).await;
@@ -52,7 +52,7 @@ async fn entry_needs_the_pages_principal_if_its_issuer_has_no_alias_claim() {
     let id = site.request(delete_workspace("w1")).await;
 
     let refused = site.review(ALICE, &id).await;
-    assert_says(&refused, "principal on the inbox page, which starts with \"corp:\"");
+    assert_says(&refused, "signs in elsewhere, which starts with \"corp:\"");
     assert_eq!(refused.controls(), NO_CONTROLS);
 
     let config = site.server.file("approval-authority.toml");
@@ -64,6 +64,9 @@ async fn entry_needs_the_pages_principal_if_its_issuer_has_no_alias_claim() {
     let principals = inline("['slack:U0ALICE', 'corp:00u1']");
     site.reload(&policy().set("people.0.principals", principals)).await;
     assert_eq!(site.review(ALICE, &id).await.controls(), ALL_CONTROLS);
+
+    let own = site.request(for_person("00u1", delete_workspace("w2"))).await;
+    assert_refused(&site.slack.approve(&site.review(ALICE, &own).await).await, "behalf");
 }
 
 #[tokio::test]
