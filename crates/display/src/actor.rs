@@ -51,7 +51,16 @@ impl Actor {
         self.principal.is_empty()
     }
 
-    /// The name for lists and messages: the alias, or else the principal.
+    /// The name for the page and for messages: the alias, or else the principal's subject.
+    pub fn short_name(&self) -> String {
+        if !self.alias.is_empty() {
+            return self.alias.clone();
+        }
+        let quote = if self.principal.starts_with('"') { "\"" } else { "" };
+        format!("{quote}{}", subject(&self.principal))
+    }
+
+    /// The name for lists: the alias, or else the principal.
     pub fn name(&self) -> &str {
         if self.alias.is_empty() { &self.principal } else { &self.alias }
     }

@@ -174,13 +174,12 @@ mod tests {
         let missing = Err(Unlisted::SignIn("corp".to_owned()));
 
         for (binding, expected) in [
-            ("role = 'approver'; groups = ['corp:sre']", missing.clone()),
-            ("role = 'approver'; principals = ['corp:00u2']", missing),
-            ("role = 'approver'; principals = ['tokens:bob']", Ok(())),
+            ("role = 'approver'; actions = ['*']; groups = ['corp:sre']", missing.clone()),
+            ("role = 'approver'; actions = ['*']; principals = ['corp:00u2']", missing),
+            ("role = 'approver'; actions = ['*']; principals = ['tokens:bob']", Ok(())),
             ("role = 'requester'; principals = ['k8s:agent']", Ok(())),
         ] {
-            let text =
-                format!("{ALICE}; [[bindings]]; {binding}; workspaces = ['*']; actions = ['*']");
+            let text = format!("{ALICE}; [[bindings]]; {binding}; workspaces = ['*']");
             assert_eq!(check(&policy(&text, None), "slack:U1", "a@x"), expected, "{binding}");
         }
     }

@@ -57,8 +57,9 @@ async fn terminal_names_the_approvers_but_not_to_the_agent() {
     }
 
     site.request("w2", "deploy").await;
+    site.request("w3", "deploy").await;
     let (_, group) = viewer.types(&["pending"]).ends().await;
-    check(&group, &["2 requests"], &[]);
+    check(&group, &["3 requests"], &[]);
     assert_eq!(group.matches("Waiting for alice or anyone in sre").count(), 1, "{group}");
 }
 

@@ -131,14 +131,9 @@ pub(crate) fn isolated_html(text: &str) -> Html {
 
 /// A person's alias, or else their principal without its authenticator. The tooltip has the whole
 /// principal.
-pub(crate) fn person(Actor { principal, alias }: &Actor) -> Html {
-    let name = if alias.is_empty() {
-        let quote = if principal.starts_with('"') { "\"" } else { "" };
-        isolated_html(&format!("{quote}{}", subject(principal)))
-    } else {
-        isolated_html(alias)
-    };
-    HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(principal).0, name.0))
+pub(crate) fn person(actor: &Actor) -> Html {
+    let name = isolated_html(&actor.short_name());
+    HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(&actor.principal).0, name.0))
 }
 
 /// `backend for agent-7`, for a [`sentence`]. The principal is shown without its authenticator.

@@ -97,7 +97,7 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
     assert!(head.contains("From: Approvals <approvals@example.com>"), "{head}");
     assert!(head.contains("MIME-Version: 1.0"), "{head}");
     assert!(!head.contains("Bcc") && !text.contains("evil.example"), "{text}");
-    assert!(body.contains("Requested by: tokens:backend"), "{body}");
+    assert!(body.contains("Requested by: backend"), "{body}");
     let why =
         "Why:\r\n> over\r\n> Bcc: eve@evil[.]example\r\n> \r\n> look: https[:]//evil[.]example";
     assert!(body.contains(why), "{body}");

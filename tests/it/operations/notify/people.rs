@@ -88,7 +88,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     for chat in [&mut team, &mut above] {
         let message = chat.next().await.json();
         let text = message["text"].as_str().unwrap();
-        assert!(text.starts_with("`Denied: Delete workspace w1`\nBy: `tokens:alice`"), "{text}");
+        assert!(text.starts_with("`Denied: Delete workspace w1`\nBy: `alice`"), "{text}");
         assert!(text.contains(&format!("Request: `{}`", &id[id.len() - 8..])), "{text}");
     }
 }
@@ -324,5 +324,5 @@ async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped
         Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "phone").await;
     server.caller("alice").await.stop("", "sam").await.unwrap();
-    assert_eq!(phone.next().await.json()["message"], "By: tokens:alice");
+    assert_eq!(phone.next().await.json()["message"], "By: alice");
 }

@@ -149,6 +149,18 @@ async fn slack_user_fills_no_place_of_a_required_group() {
 }
 
 #[tokio::test]
+async fn hidden_value_is_shown_as_its_digest() {
+    let site = Site::new().await;
+    let hidden = format!("hidden {}", "a".repeat(32));
+    let id = site.request(request_with("w1", "secret_write", json!({"password": hidden}))).await;
+
+    let dialog = site.review(ALICE, &id).await;
+
+    assert_says(&dialog, "password: hidden aaaa");
+    assert_eq!(dialog.controls(), ALL_CONTROLS);
+}
+
+#[tokio::test]
 async fn requesters_text_stays_literal() {
     let site = Site::new().await;
     let markup = "<!channel> <https://a.example|ok> ``` *b* &lt; :smile:";

@@ -81,7 +81,7 @@ async fn press_is_checked_against_the_current_policy() {
         (policy().set("people.0.principals", inline("[]")), "no entry of [[people]]"),
         (policy().add_key("actions.refund.severity", "high"), "high severity"),
         (policy().add_key("actions.refund.highlight", inline("['visa']")), "a warning"),
-        (policy().add_key("actions.refund.confirm", "login"), "fresh sign-in"),
+        (policy().add_key("actions.refund.confirm", "login"), "became stricter"),
         (policy().add_key("actions.refund.approvals_required", 2), "became stricter"),
         (policy().set("actions.refund.money.amount.decimals.EUR", 0), "a flag"),
     ] {
@@ -201,7 +201,9 @@ async fn history_export_and_receipt_show_that_a_verdict_came_from_slack() {
     let receipt = dir.path().join("receipt.json");
     let receipt = receipt.to_str().unwrap();
     let write = ["receipt", &id, "--output", receipt, "--config", config.to_str().unwrap()];
-    eventually("the use is signed", async || run(bare_server(&write)).await.code == Some(0)).await;
-    let verified = run(bare(&["verify", receipt, "--key", &key])).await;
-    assert!(verified.out.contains("slack:U0ALICE"), "{verified:?}");
+    eventually("the receipt has the verdict", async || {
+        run(bare_server(&write)).await;
+        run(bare(&["verify", receipt, "--key", &key])).await.out.contains("slack:U0ALICE")
+    })
+    .await;
 }

@@ -66,7 +66,7 @@ async fn entry_needs_the_pages_principal() {
     assert_eq!(site.review(ALICE, &id).await.controls(), ALL_CONTROLS);
 
     let own = site.request(for_person("00u1", delete_workspace("w2"))).await;
-    assert_refused(&site.slack.approve(&site.review(ALICE, &own).await).await, "behalf");
+    assert_refused(&site.slack.approve(&site.review(ALICE, &own).await).await, "requested for you");
 }
 
 #[tokio::test]

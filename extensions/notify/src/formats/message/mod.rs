@@ -237,8 +237,11 @@ impl Message {
 
         let alias = event.actor_alias.as_ref().map_or("", Alias::as_str);
         let actor = display::Actor::new(event.actor.as_str(), alias);
-        let details =
-            vec![names, ("By", escape(actor.name())), ("Why", escape_lines(event.reason.as_str()))];
+        let details = vec![
+            names,
+            ("By", escape(&actor.short_name())),
+            ("Why", escape_lines(event.reason.as_str())),
+        ];
         let subject = format!("{word}{scope}: {}", escape(&what));
         let fixed_subject = format!("{fixed_subject}{scope}");
         Self { subject, fixed_subject, details, link, ..Self::default() }

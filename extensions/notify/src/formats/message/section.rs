@@ -126,16 +126,17 @@ fn take_shared_notices(sections: &mut [Section]) -> LabeledFields {
 /// for whom it asks gets a separate line.
 fn requester_and_person(approval: &Approval) -> (String, String) {
     let Approval { requested_by, requester_alias, on_behalf_of, .. } = approval;
+    let subject = display::subject(requested_by);
     if requester_alias.is_empty() {
-        return (display::requester(approval), String::new());
+        return (display::requester_with_alias(approval, subject, quoted), String::new());
     }
-    (display::join_names(requested_by, requester_alias, "", quoted), quoted(on_behalf_of))
+    (display::join_names(subject, requester_alias, "", quoted), quoted(on_behalf_of))
 }
 
 /// Who caused an event. A request is approved by its whole quorum, not only by the last approver.
 fn actors(event: &Event, approval: &Approval) -> String {
     if event.kind == EventKind::Approved {
-        return display::approvers(approval);
+        return approvers(approval);
     }
     // The stop's own message names the person.
     if display::was_stopped(approval) {
@@ -143,14 +144,19 @@ fn actors(event: &Event, approval: &Approval) -> String {
     }
     let principal = event.actor.as_ref().map_or("", Principal::as_str);
     let alias = event.alias().map_or("", Alias::as_str);
-    display::Actor::of(approval, principal, alias).name().to_owned()
+    display::Actor::of(approval, principal, alias).short_name()
+}
+
+fn approvers(approval: &Approval) -> String {
+    let named = display::approvals(approval).filter(|line| !line.by.is_empty());
+    named.map(|line| line.by.short_name()).collect::<Vec<_>>().join(", ")
 }
 
 /// Who has brought a request to its state, after its latest event.
 fn deciders(event: &Event, approval: &Approval) -> (&'static str, String) {
     match approval.state() {
         ApprovalState::Pending => ("By", String::new()),
-        ApprovalState::Consumed => ("Approved by", escape(&display::approvers(approval))),
+        ApprovalState::Consumed => ("Approved by", escape(&approvers(approval))),
         _ => ("By", escape(&actors(event, approval))),
     }
 }

@@ -24,7 +24,8 @@ const PEOPLE: &str = "[[people]]\nname = 'kim'\nprincipals = ['slack:U0KIM']\n";
 async fn start() -> (Announcer, Slack) {
     let slack = Slack::start();
     slack.add_user(SAM, "sam@example.com");
-    let refund = inline("{ title = 'Refund {amount} in {workspace}' }");
+    let refund =
+        inline("{ title = 'Refund {amount} in {workspace}', fields = { amount = 'string' } }");
     let policy = policy_text().add_key("actions.refund", refund) + PEOPLE;
     (Announcer::with_policy(&direct_config(&slack), SHORT_DELAYS, &policy).await, slack)
 }
