@@ -5,7 +5,7 @@ use std::{future::poll_fn, pin::pin, time::Duration};
 
 use approval_core::error::Error;
 use approval_engine::{
-    auth::{Caller, permissions::CallKind},
+    auth::{Caller, permissions::RpcKind},
     background::stops::Stops,
     turns::{Class, MAX_SMALL_BYTES, Turn, TurnQueue, Turns},
 };
@@ -42,16 +42,16 @@ impl Admission {
         stops: &Stops,
         caller: &Caller,
         slot: &CallSlot,
-        kind: CallKind,
+        kind: RpcKind,
         deadline: Option<Duration>,
         is_larger_than: impl Fn(usize) -> bool,
     ) -> Result<Self, Error> {
         let class = match kind {
-            CallKind::Read => Class::Read,
-            CallKind::Stream => Class::Start,
-            CallKind::Write if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
-            CallKind::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
-            CallKind::Write | CallKind::Urgent => return Ok(Self::default()),
+            RpcKind::Read => Class::Read,
+            RpcKind::Stream => Class::Start,
+            RpcKind::Write if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
+            RpcKind::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
+            RpcKind::Write | RpcKind::Urgent => return Ok(Self::default()),
         };
 
         let start = Instant::now();

@@ -85,7 +85,7 @@ const CALL_LIMITS: Limits = Limits {
 
 /// How a route admits a signed-in person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Entrance {
+pub(crate) enum RouteKind {
     /// Is built in a turn, and refused if the person has too many requests.
     Page,
     /// Is built in a turn that other pages don't use, and is never refused.
@@ -106,7 +106,7 @@ pub(crate) struct Admission {
     pub(crate) slots: PageLimits,
     /// Limits the concurrent reads of each session. Until a session has been read, its key is all
     /// that tells people apart.
-    session_reads: Shares<(KeyHash, Entrance)>,
+    session_reads: Shares<(KeyHash, RouteKind)>,
     pages: Arc<Semaphore>,
     stop_pages: Arc<Semaphore>,
     /// Held while requests are laid out and rendered, which takes the most memory.
@@ -131,7 +131,7 @@ impl Admission {
     }
 }
 
-impl Entrance {
+impl RouteKind {
     fn slot(self, inbox: &Inbox, person: &Principal, peer: &Peer) -> Result<Arc<CallSlot>, Error> {
         let slots = &inbox.admission.slots;
         match self {
@@ -160,21 +160,21 @@ impl Entrance {
 
 /// The middleware of the routes that need a session. It runs after a form has arrived.
 pub(crate) async fn admit(
-    State((inbox, entrance)): State<(Arc<Inbox>, Entrance)>,
+    State((inbox, kind)): State<(Arc<Inbox>, RouteKind)>,
     Extension(peer): Extension<Peer>,
     request: Request,
     next: Next,
 ) -> Result<Response, Response> {
     let (mut parts, body) = request.into_parts();
     let key = inbox.session_key(&parts.headers).ok_or_else(|| sign_in_first(&parts))?;
-    let (session, read_time) = read_session(&inbox, key, entrance, &parts).await?;
-    let slot = entrance.slot(&inbox, &session.principal, &peer).map_err(|_| too_many_requests())?;
+    let (session, read_time) = read_session(&inbox, key, kind, &parts).await?;
+    let slot = kind.slot(&inbox, &session.principal, &peer).map_err(|_| too_many_requests())?;
 
     let queued = Instant::now();
-    let turns = entrance.turns(&inbox, &session.principal);
-    let turn = match entrance {
-        Entrance::Page | Entrance::StopPage | Entrance::Challenge => Some(turns.turn().await),
-        Entrance::Form | Entrance::StopForm | Entrance::Stream => None,
+    let turns = kind.turns(&inbox, &session.principal);
+    let turn = match kind {
+        RouteKind::Page | RouteKind::StopPage | RouteKind::Challenge => Some(turns.turn().await),
+        RouteKind::Form | RouteKind::StopForm | RouteKind::Stream => None,
     };
 
     // The person may have signed out during the wait. The turn already limits these reads.
@@ -202,12 +202,12 @@ pub(crate) async fn admit(
         call.keep_turn(turn);
     }
 
-    let is_page = matches!(entrance, Entrance::Page | Entrance::StopPage);
+    let is_page = matches!(kind, RouteKind::Page | RouteKind::StopPage);
     parts.extensions.insert(AdmittedUser { caller, key, session, now, turns, is_page });
     let mut response = next.run(Request::from_parts(parts, body)).await;
 
     // A form queues after its commit, so this response must not say that nothing was changed.
-    let is_form = matches!(entrance, Entrance::Form | Entrance::StopForm);
+    let is_form = matches!(kind, RouteKind::Form | RouteKind::StopForm);
     if is_form && call.has_queued() && matches!(inbox.session(&key, false).await, Ok(None)) {
         response = redirect("/");
     }
@@ -222,10 +222,10 @@ pub(crate) async fn admit(
 async fn read_session(
     inbox: &Inbox,
     key: KeyHash,
-    entrance: Entrance,
+    kind: RouteKind,
     parts: &Parts,
 ) -> Result<(Session, Timestamp), Response> {
-    let _permit = inbox.admission.session_reads.of(&(key, entrance)).acquire_owned().await;
+    let _permit = inbox.admission.session_reads.of(&(key, kind)).acquire_owned().await;
     // An automatic refresh does not count as user activity.
     let found = inbox.session(&key, is_navigation(parts)).await.map_err(database_response)?;
     found.ok_or_else(|| sign_in_first(parts))

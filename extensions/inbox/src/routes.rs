@@ -11,7 +11,7 @@ use axum::{
 use crate::{
     Inbox,
     admission::{
-        Entrance::{self, Challenge, Form, Page, StopForm, StopPage, Stream},
+        RouteKind::{self, Challenge, Form, Page, StopForm, StopPage, Stream},
         admit, count_response,
     },
     assets,
@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)> {
+fn signed_in_routes() -> Vec<(RouteKind, &'static str, MethodRouter<Arc<Inbox>>)> {
     vec![
         (Page, "/", get(pages::pending_list::page)),
         (Page, "/approvals/{id}", get(pages::approval::page)),
@@ -74,8 +74,8 @@ pub fn signed_in_paths() -> Vec<&'static str> {
 
 pub(crate) fn router(inbox: Arc<Inbox>) -> Router {
     let mut app = anonymous_routes();
-    for (entrance, path, handler) in signed_in_routes() {
-        let admission = from_fn_with_state((inbox.clone(), entrance), admit);
+    for (kind, path, handler) in signed_in_routes() {
+        let admission = from_fn_with_state((inbox.clone(), kind), admit);
         app = app.route(path, handler.route_layer(admission));
     }
 

@@ -1,5 +1,5 @@
 //! The permission table, which is the only source for role checks. A method that is not listed is
-//! denied to everyone. The table also gives each method its [`CallKind`].
+//! denied to everyone. The table also gives each method its [`RpcKind`].
 
 use approval_core::error::Error;
 use approval_policy::Role::{self, Admin, Approver, Requester, Stopper, Viewer};
@@ -26,7 +26,7 @@ pub type Grant = (Role, GrantedFor);
 
 /// Determines whether a call waits for a [turn](crate::turns) before its handler starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallKind {
+pub enum RpcKind {
     /// Always takes a turn.
     Read,
     /// Takes a turn only if its request is large.
@@ -60,9 +60,9 @@ macro_rules! rpcs {
                 Self::ALL.iter().copied().find(|rpc| rpc.path() == path)
             }
 
-            pub fn kind(self) -> CallKind {
+            pub fn kind(self) -> RpcKind {
                 match self {
-                    $($(Self::$method => CallKind::$kind,)+)+
+                    $($(Self::$method => RpcKind::$kind,)+)+
                 }
             }
 

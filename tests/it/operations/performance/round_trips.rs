@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use approval_api::names::Principal;
-use approval_engine::auth::permissions::{CallKind, Rpc};
+use approval_engine::auth::permissions::{Rpc, RpcKind};
 use approval_inbox::signed_in_paths;
 use approval_store::sessions::Session;
 use jiff::Timestamp;
@@ -238,7 +238,7 @@ async fn add_requests(server: &Process) -> [(&'static str, String); 4] {
 
 #[test]
 fn every_read_has_a_row() {
-    for rpc in Rpc::ALL.iter().filter(|rpc| rpc.kind() == CallKind::Read) {
+    for rpc in Rpc::ALL.iter().filter(|rpc| rpc.kind() == RpcKind::Read) {
         assert!(CALLS.iter().any(|(listed, ..)| listed == rpc), "{rpc:?} needs a row");
     }
 }
