@@ -13,8 +13,8 @@ pub use approval_engine::{
     background::stops::{StopSubject, StoppedCall, StopsByNamespace},
     feed::cursor::Cursor,
     retry::log_retry,
-    turns::{Class, TurnQueue},
 };
+pub use approval_limits as limits;
 pub use approval_store::{
     StoreError,
     approvals::listing::{BudgetUses, Page},

@@ -20,7 +20,6 @@ use approval_engine::{
     },
     executor::Executor,
     feed::Feed,
-    turns::Turns,
 };
 use approval_runtime::{
     admin::Readiness,
@@ -115,7 +114,7 @@ impl Server {
         }
 
         let executor = Executor::new(store.clone());
-        let call_limits = CallLimits::new(*limits);
+        let call_limits = CallLimits::new(*limits, store.pool_size());
         let background = vec![
             feed.clone().run().boxed(),
             BackgroundJobs::new(store.clone(), executor.clone(), settings.retention).run().boxed(),
@@ -126,10 +125,9 @@ impl Server {
             call_limits.unread().clone().close_overdue().boxed(),
         ];
 
-        let turns = Arc::new(Turns::default());
         let approvals = Arc::new(ApprovalService {
             store: SharedStore::new(store.clone()),
-            turns: turns.clone(),
+            limiter: call_limits.limiter.clone(),
             executor,
             feed,
             access: access.clone(),
@@ -140,7 +138,7 @@ impl Server {
             stop_matches: Default::default(),
         });
         let mut server = Self {
-            auth_layer: AuthLayer { access: access.clone(), call_limits, turns, stops },
+            auth_layer: AuthLayer { access: access.clone(), call_limits, stops },
             settings,
             approvals: approvals.clone(),
             services: RoutesBuilder::default(),

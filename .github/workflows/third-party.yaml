@@ -7,6 +7,7 @@ on:
       - crates/display/src/export.rs
       - crates/engine/src/auth/jwks/**
       - crates/routes/**
+      - crates/limits/**
       - crates/runtime/**
       - crates/store/src/client/**
       - crates/store/src/log/wakeup.rs

@@ -75,12 +75,12 @@ groups:
           summary: "{{ $labels.instance }} has exhausted its database connection pool."
           runbook: docs/guides/runbook.md#approvalauthoritypoolexhausted
       - alert: ApprovalAuthorityRefusesCalls
-        expr: sum by (cluster, namespace, job, limit) (rate(approval_authority_refused_calls_total[5m])) > 0
+        expr: sum by (cluster, namespace, job, limit, limit_name) (rate(approval_authority_refused_calls_total[5m])) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Calls are being refused by the limits of the {{ $labels.limit }}."
+          summary: "Calls are being refused by the limit {{ $labels.limit_name }} of the {{ $labels.limit }}."
           runbook: docs/guides/runbook.md#approvalauthorityrefusescalls
       - alert: ApprovalAuthorityCredentialExpires
         expr: min by (cluster, namespace, job, credential) (approval_authority_expires_timestamp_seconds) - time() < 14 * 86400

@@ -268,11 +268,11 @@ tests:
   - name: limits are reached
     interval: 1m
     input_series:
-      - series: 'approval_authority_refused_calls_total{cluster="eu",namespace="production",job="approvals",limit="principal"}'
+      - series: 'approval_authority_refused_calls_total{cluster="eu",namespace="production",job="approvals",limit="principal",limit_name="reads"}'
         values: '0 0 0 0+50x20'
-      - series: 'approval_authority_refused_calls_total{cluster="eu",namespace="production",job="approvals",limit="server"}'
+      - series: 'approval_authority_refused_calls_total{cluster="eu",namespace="production",job="approvals",limit="server",limit_name="calls"}'
         values: '0x23'
-      - series: 'approval_authority_refused_calls_total{cluster="eu",namespace="staging",job="approvals",limit="principal"}'
+      - series: 'approval_authority_refused_calls_total{cluster="eu",namespace="staging",job="approvals",limit="principal",limit_name="reads"}'
         values: '0x23'
     alert_rule_test:
       - eval_time: 3m
@@ -287,8 +287,9 @@ tests:
               namespace: production
               job: approvals
               limit: principal
+              limit_name: reads
             exp_annotations:
-              summary: 'Calls are being refused by the limits of the principal.'
+              summary: 'Calls are being refused by the limit reads of the principal.'
               runbook: docs/guides/runbook.md#approvalauthorityrefusescalls
   - name: a certificate and a token end
     interval: 1m

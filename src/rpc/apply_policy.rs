@@ -6,10 +6,8 @@ use approval_core::{
     approval::{Terms, workspace::Placement},
     error::Error,
 };
-use approval_engine::{
-    auth::{Caller, permissions::Rpc},
-    turns::{Class, MAX_SMALL_BYTES},
-};
+use approval_engine::auth::{Caller, permissions::Rpc};
+use approval_limits::{Limit, MAX_SMALL_BYTES};
 use approval_policy::{Requirement, groups_in};
 
 use super::{ApprovalService, require::ParsedRequire};
@@ -29,8 +27,8 @@ impl ApprovalService {
 
         // The call's turn ended when it waited for the placement, and so did those of all calls
         // that shared that read.
-        let queue = self.turns.queue(caller.principal(), Class::Write);
-        let turn = Box::pin(caller.call().wait_in_queue(queue.turn())).await;
+        let share = self.limiter.share(Limit::LargeRequests, caller.principal());
+        let turn = Box::pin(caller.call().wait_in_queue(&share)).await;
         let requirement = evaluate(caller, parsed, placement)?;
         drop(turn);
 

@@ -7,8 +7,8 @@ use approval_engine::{
     background::stops::Stops,
     executor::Executor,
     feed::Feed,
-    turns::Turns,
 };
+use approval_limits::Limiter;
 use tokio_util::sync::CancellationToken;
 
 use self::shared_store::SharedStore;
@@ -64,7 +64,7 @@ pub(crate) mod workspaces;
 pub struct ApprovalService {
     /// Serves the reads.
     pub(crate) store: SharedStore,
-    pub(crate) turns: Arc<Turns>,
+    pub(crate) limiter: Limiter,
     /// Makes the changes.
     pub(crate) executor: Executor,
     /// Serves subscriptions and waiting calls.
@@ -87,9 +87,9 @@ impl ApprovalService {
         &self.stops
     }
 
-    /// The turns, for an extension with its own listener. Calls to the API already have their turn.
-    pub fn turns(&self) -> &Turns {
-        &self.turns
+    /// For an extension with its own listener. Calls to the API already have their slot and turn.
+    pub fn limiter(&self) -> &Limiter {
+        &self.limiter
     }
 
     /// A token that is cancelled when the server shuts down. Cancelling it does not affect the

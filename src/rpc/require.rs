@@ -43,8 +43,8 @@ use crate::{
     proto::fields::FieldParser,
     transport::{
         auth_layer::{self, AuthenticatedCall},
+        call_slot::CallSlot,
         deadline::{self, OnTimeout, with_deadline},
-        limits::CallSlot,
         timeout_header,
     },
 };

@@ -1,4 +1,4 @@
-//! Makes each call wait for [its caller's turn](approval_engine::turns). The auth layer does this
+//! Makes each call wait for [its caller's turn](approval_limits). The auth layer does this
 //! between receiving a request and decoding it.
 
 use std::{future::poll_fn, pin::pin, time::Duration};
@@ -7,11 +7,11 @@ use approval_core::error::Error;
 use approval_engine::{
     auth::{Caller, permissions::RpcKind},
     background::stops::Stops,
-    turns::{Class, MAX_SMALL_BYTES, Turn, TurnQueue, Turns},
 };
+use approval_limits::{Limit, MAX_SMALL_BYTES, Permit};
 use tokio::time::{Instant, timeout};
 
-use super::{limits::CallSlot, wait_quota::QueuedRead};
+use super::call_slot::CallSlot;
 
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -26,19 +26,18 @@ const MAX_URGENT_BYTES: usize = 32 * 1024;
 /// The permission to start a call's handler.
 #[derive(Default)]
 pub(super) struct Admission {
-    write_turn: Option<Turn>,
+    write_turn: Option<Permit>,
     /// The call keeps this permit until its handler ends, because a long read queues again between
     /// its chunks.
-    queued_read: Option<QueuedRead>,
+    queued_read: Option<Permit>,
     /// How long the call has queued. `None` if it needed no turn.
     pub(super) waited: Option<Duration>,
 }
 
 impl Admission {
-    /// Waits for the turn that a request needs, within the client's deadline. `is_larger_than`
-    /// compares the request with a size in bytes.
+    /// Waits for the turn that a request needs, for at most 10 s and within the client's deadline.
+    /// `is_larger_than` compares the request with a size in bytes.
     pub(super) async fn wait(
-        turns: &Turns,
         stops: &Stops,
         caller: &Caller,
         slot: &CallSlot,
@@ -46,28 +45,34 @@ impl Admission {
         deadline: Option<Duration>,
         is_larger_than: impl Fn(usize) -> bool,
     ) -> Result<Self, Error> {
-        let class = match kind {
-            RpcKind::Read => Class::Read,
-            RpcKind::Stream => Class::Start,
-            RpcKind::Write if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
-            RpcKind::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
+        let limit = match kind {
+            RpcKind::Read => Limit::Reads,
+            RpcKind::Stream => Limit::StreamStarts,
+            RpcKind::Write if is_larger_than(MAX_SMALL_BYTES) => Limit::LargeRequests,
+            RpcKind::Urgent if is_larger_than(MAX_URGENT_BYTES) => Limit::LargeRequests,
             RpcKind::Write | RpcKind::Urgent => return Ok(Self::default()),
         };
 
         let start = Instant::now();
-        let queue = turns.queue(caller.principal(), class);
-        let must_queue = class == Class::Read && queue.free_turns() == 0;
+        let share = slot.pool.limiter.share(limit, caller.principal());
+        let must_queue = limit == Limit::Reads && share.available() == 0;
         let queued_read = must_queue.then(|| slot.queue_read(caller.principal())).transpose()?;
+
+        let call = caller.call();
+        let stops = stops.clone();
+        call.check_database_with(move || stops.is_poll_succeeding());
+        let max_wait = match deadline {
+            Some(deadline) => TURN_TIMEOUT.min(deadline.mul_f64(QUEUE_SHARE)),
+            None => TURN_TIMEOUT,
+        };
         // Boxed, so that small writes need no memory for it.
-        let turn = Box::pin(wait_for_turn(&queue, stops, deadline)).await?;
+        let Ok(turn) = Box::pin(timeout(max_wait, call.wait_in_queue(&share))).await else {
+            return Err(call.blame_queue(Error::TimedOut, Some(caller.principal())));
+        };
         let waited = Some(start.elapsed());
 
-        // The handler may queue again.
-        let stops = stops.clone();
-        caller.call().check_database_with(move || stops.is_poll_succeeding());
-
-        if matches!(class, Class::Read | Class::Start) {
-            caller.call().keep_turn(turn);
+        if limit != Limit::LargeRequests {
+            call.keep_turn(turn);
             return Ok(Self { write_turn: None, queued_read, waited });
         }
         Ok(Self { write_turn: Some(turn), queued_read, waited })
@@ -84,28 +89,5 @@ impl Admission {
             handler.as_mut().poll(cx)
         })
         .await
-    }
-}
-
-/// Waits for a turn, for at most 10 s and within the client's deadline.
-///
-/// # Errors
-///
-/// [`Error::TooManyCalls`] if the principal's own calls have kept it waiting. If the server's poll
-/// fails too, a stalled database holds up those calls, so the error is [`Error::TimedOut`], which
-/// operators are alerted to.
-async fn wait_for_turn(
-    queue: &TurnQueue,
-    stops: &Stops,
-    deadline: Option<Duration>,
-) -> Result<Turn, Error> {
-    let max_wait = match deadline {
-        Some(deadline) => TURN_TIMEOUT.min(deadline.mul_f64(QUEUE_SHARE)),
-        None => TURN_TIMEOUT,
-    };
-    match timeout(max_wait, queue.turn()).await {
-        Ok(turn) => Ok(turn),
-        Err(_) if stops.is_poll_succeeding() => Err(Error::TooManyCalls),
-        Err(_) => Err(Error::TimedOut),
     }
 }

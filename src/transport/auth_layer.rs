@@ -13,7 +13,7 @@ use std::{
 };
 
 use approval_api::{
-    names::{Namespace, Principal},
+    names::Namespace,
     proto::{NAMESPACE_KEY, Namespaced},
 };
 use approval_core::error::Error;
@@ -23,7 +23,6 @@ use approval_engine::{
         permissions::{Rpc, grants_for, refusal},
     },
     background::stops::Stops,
-    turns::Turns,
 };
 use approval_runtime::listener::Peer;
 use jiff::Timestamp;
@@ -38,8 +37,9 @@ use tonic::{
 
 use super::{
     admission::Admission,
+    call_slot::CallSlot,
     connect::{Protocol, respond_unauthenticated},
-    limits::{CallKind, CallLimits, CallSlot},
+    limits::CallLimits,
     timeout_header,
 };
 use crate::{
@@ -54,7 +54,6 @@ pub(crate) struct AuthLayer {
     /// Reread for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
     pub(crate) call_limits: CallLimits,
-    pub(crate) turns: Arc<Turns>,
     /// Their poll shows whether the database is to blame for a long queue.
     pub(crate) stops: Stops,
 }
@@ -106,16 +105,11 @@ impl AuthLayer {
             let body = bodies::receive(body, &slot).await?;
             let caller = &mut authenticated.caller;
             // A `grpc-timeout` here is the client's, not the proxy's.
-            let admission = Admission::wait(
-                &self.turns,
-                &self.stops,
-                caller,
-                &slot,
-                Rpc::Check.kind(),
-                None,
-                |bytes| body.len() > bytes,
-            )
-            .await?;
+            let admission =
+                Admission::wait(&self.stops, caller, &slot, Rpc::Check.kind(), None, |bytes| {
+                    body.len() > bytes
+                })
+                .await?;
             self.renew(caller)?;
             admission.run(respond(authenticated, head.headers, body)).await
         };
@@ -150,17 +144,15 @@ impl AuthLayer {
         let rpc = Rpc::from_path(head.uri.path()).ok_or(Error::RoleMissing)?;
         if rpc == Rpc::WatchApprovals {
             // While the start queues, its filter is still in the request.
-            slot.check_filter(body.len())
-                .inspect_err(|_| log_over_limit(head, caller.principal()))?;
+            slot.check_filter(body.len())?;
         }
 
         let kind = rpc.kind();
         let deadline = timeout_header::in_headers(&head.headers);
-        let admission =
-            Admission::wait(&self.turns, &self.stops, caller, slot, kind, deadline, |bytes| {
-                protocol.is_larger_than(&body, bytes)
-            })
-            .await?;
+        let admission = Admission::wait(&self.stops, caller, slot, kind, deadline, |bytes| {
+            protocol.is_larger_than(&body, bytes)
+        })
+        .await?;
         if let Some(waited) = admission.waited {
             timeout_header::deduct(&mut head.headers, waited)?;
         }
@@ -188,12 +180,14 @@ impl AuthLayer {
     ) -> Result<AuthenticatedCall, Error> {
         let peer = call.extensions.get::<Peer>().ok_or(Error::Unauthenticated)?;
         let caller = require_role(caller)?;
-        let is_stream = call.uri.path() == Rpc::WatchApprovals.path();
-        let kind = if is_stream { CallKind::Stream } else { CallKind::Unary };
 
         let principal = caller.principal();
-        let slot = self.call_limits.take(kind, principal, &peer.connection);
-        let slot = slot.inspect_err(|_| log_over_limit(call, principal))?;
+        let slot = if call.uri.path() == Rpc::WatchApprovals.path() {
+            self.call_limits.take_stream(principal, &peer.connection)
+        } else {
+            self.call_limits.take_call(principal, &peer.connection)
+        };
+        let slot = slot.map_err(|refusal| refusal.report(Some(principal)))?;
         tracing::debug!(%principal, call = call.uri.path(), "admitted a call");
         Ok(AuthenticatedCall { caller, slot })
     }
@@ -203,7 +197,8 @@ impl AuthLayer {
 /// them.
 fn log_refused(head: &http::request::Parts, error: &Error) {
     static LAST_LOGGED_SECOND: AtomicI64 = AtomicI64::new(0);
-    if *error == Error::Unauthenticated && is_new_second(&LAST_LOGGED_SECOND) {
+    let now = Timestamp::now().as_second();
+    if *error == Error::Unauthenticated && LAST_LOGGED_SECOND.swap(now, Ordering::Relaxed) != now {
         let has_token = head.headers.contains_key(http::header::AUTHORIZATION);
         let peer = head.extensions.get::<Peer>();
         let why = if has_token {
@@ -216,20 +211,6 @@ fn log_refused(head: &http::request::Parts, error: &Error) {
         };
         tracing::info!(call = head.uri.path(), why, "refused a call without a valid credential");
     }
-}
-
-/// Names a principal that has reached a limit, at most once per second.
-fn log_over_limit(head: &http::request::Parts, principal: &Principal) {
-    static LAST_LOGGED_SECOND: AtomicI64 = AtomicI64::new(0);
-    if is_new_second(&LAST_LOGGED_SECOND) {
-        tracing::info!(%principal, call = head.uri.path(), "refused a call at a limit");
-    }
-}
-
-/// Stores the current second, and returns whether it has changed.
-fn is_new_second(last_second: &AtomicI64) -> bool {
-    let now = Timestamp::now().as_second();
-    last_second.swap(now, Ordering::Relaxed) != now
 }
 
 fn require_role(caller: Caller) -> Result<Caller, Error> {

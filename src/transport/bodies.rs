@@ -16,7 +16,7 @@ use tonic::{
     codegen::{Bytes, http},
 };
 
-use super::limits::{CallSlot, ReservedMemory};
+use super::call_slot::{CallSlot, ReservedMemory};
 
 /// The largest request, in bytes. A context takes 64 KiB in canonical form, and more as protobuf.
 pub const MAX_REQUEST_BYTES: usize = 512 * 1024;

@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     auth_layer::{self, AuthenticatedCall},
-    limits::CallSlot,
+    call_slot::CallSlot,
     timeout_header::{self, COMMIT_CUTOFF_SHARE},
 };
 use crate::proto::grpc_status::to_status;
@@ -114,7 +114,7 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
         OnTimeout::Cancel(call) => Some(call.clone()),
         OnTimeout::Continue(_) => None,
     };
-    let work = DetachOnDrop(Some(Work { work, slot, call, trace: Trace::current() }));
+    let work = DetachOnDrop(Some(Work { work, slot: slot.clone(), call, trace: Trace::current() }));
     let mut work = AssertUnwindSafe(work).catch_unwind();
 
     let cutoff = limit(start + DEFAULT_TIMEOUT + wait, COMMIT_CUTOFF_SHARE);
@@ -122,10 +122,12 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
         (Ok(finished), _) => finished,
         (Err(_), OnTimeout::Continue(error)) => return Err(error),
         (Err(_), OnTimeout::Cancel(call)) => {
-            let until = limit(call.time_out()? + IN_DOUBT_TIMEOUT, 1.0 - NETWORK_SHARE);
+            let blame = |error| call.blame_queue(error, slot.principal.as_ref());
+            let commit_start = call.time_out().map_err(blame)?;
+            let until = limit(commit_start + IN_DOUBT_TIMEOUT, 1.0 - NETWORK_SHARE);
             match timeout_at(until, work).await {
                 Ok(finished) => finished,
-                Err(_) => Ok(Err(call.timeout_error().unwrap_or(Error::OutcomeUnknown))),
+                Err(_) => Ok(Err(call.timeout_error().map_or(Error::OutcomeUnknown, blame))),
             }
         }
     };
@@ -204,6 +206,7 @@ pub(crate) fn wait(deadline: Option<Duration>, requested: Duration) -> Duration 
 
 #[cfg(test)]
 mod tests {
+    use approval_limits::{Capacity, Limit, Limiter};
     use tokio::sync::oneshot;
 
     use super::*;
@@ -234,12 +237,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn timeout_during_the_wait_for_another_turn_blames_only_a_stalled_database() {
-        for (is_responding, expected) in [(true, Error::TooManyCalls), (false, Error::TimedOut)] {
+        let share = Limiter::new(Capacity::default()).share(Limit::Reads, "alice");
+        let _held = [share.turn().await, share.turn().await];
+
+        let cases = [(true, Error::TooManyCalls("reads")), (false, Error::TimedOut)];
+        for (is_responding, expected) in cases {
+            let share = share.clone();
             let call = CallState::default();
             call.check_database_with(move || is_responding);
             let on_timeout = OnTimeout::Cancel(call.clone());
             let work = Box::pin(async move {
-                let _turn = call.wait_in_queue(std::future::pending()).await;
+                let _turn = call.wait_in_queue(&share).await;
                 Ok(())
             });
 

@@ -31,11 +31,7 @@ use tonic::{
 };
 use tower::ServiceExt;
 
-use super::{
-    abandoned_request::DiscardOnDrop,
-    limits::{Burst, CallLimits},
-    write_timeout,
-};
+use super::{abandoned_request::DiscardOnDrop, limits::CallLimits, memory::Burst, write_timeout};
 
 /// The largest headers, in bytes. Most of it is for a JWT.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;

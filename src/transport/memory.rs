@@ -16,6 +16,14 @@ use std::{
 use approval_api::names::Principal;
 use approval_runtime::connections::ConnectionHandle;
 use futures_util::future::AbortHandle;
+use parking_lot::Mutex;
+
+/// The memory of a queued call. HTTP/2 reads all calls that have arrived before the first one
+/// starts, and keeps that much memory until the connection closes. We measured 850 bytes per call.
+const BYTES_PER_QUEUED_CALL: usize = 1024;
+
+/// Calls that can arrive together before their memory counts.
+const UNCOUNTED_BURST_CALLS: usize = 64;
 
 /// The memory of each principal's calls, in bytes.
 #[derive(Debug)]
@@ -102,8 +110,8 @@ impl MemoryBudget {
         true
     }
 
-    pub(super) fn holds_more_than_half(&self, principal: &Option<Principal>) -> bool {
-        self.by_principal.get(principal).is_some_and(|usage| usage.held > self.limit / 2)
+    pub(super) fn held_by(&self, principal: &Option<Principal>) -> usize {
+        self.by_principal.get(principal).map_or(0, |usage| usage.held)
     }
 
     /// Counts memory that is in use already. The largest user is evicted, even if it is the same
@@ -172,6 +180,40 @@ impl MemoryBudget {
             tracing::info!(principal, bytes, "closed a connection to free its memory");
             holder.connection.close();
         }
+    }
+}
+
+/// The largest number of calls that have arrived together on a connection. Their memory counts as
+/// that of clients without a credential, because no credential has been checked yet.
+#[derive(Debug)]
+pub(super) struct Burst {
+    memory: Arc<Mutex<MemoryBudget>>,
+    holder: Holder,
+    largest: usize,
+}
+
+impl Burst {
+    pub(super) fn new(
+        memory: Arc<Mutex<MemoryBudget>>,
+        connection: &Arc<ConnectionHandle>,
+    ) -> Self {
+        Self { memory, holder: Holder::new(connection, None), largest: UNCOUNTED_BURST_CALLS }
+    }
+
+    /// Counts the memory of calls that have just arrived.
+    pub(super) fn record(&mut self, arrived: usize) {
+        if arrived > self.largest {
+            let more = (arrived - self.largest) * BYTES_PER_QUEUED_CALL;
+            self.memory.lock().add(&None, &self.holder, more);
+            self.largest = arrived;
+        }
+    }
+}
+
+impl Drop for Burst {
+    fn drop(&mut self) {
+        let bytes = (self.largest - UNCOUNTED_BURST_CALLS) * BYTES_PER_QUEUED_CALL;
+        self.memory.lock().remove(&None, &self.holder, bytes);
     }
 }
 

@@ -9,12 +9,12 @@
 //! | a response to a ping (`grpc_server`) | clients whose machine has failed | `connections` |
 //! | 1,024 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
 //! | 16 KiB of headers, 1,024 streams, 64 KiB on a stream (`grpc_server`) | endless headers and requests | `frames` |
-//! | 1,000 calls that have not begun (`grpc_server`), and their memory ([`limits`]) | calls faster than the server can refuse them | `memory` |
-//! | a health watcher for each connection, and 128 reflection calls (`unauthenticated_quota`) | floods of anonymous calls | `unauthenticated` |
+//! | 1,000 calls that have not begun (`grpc_server`), and their memory (`memory`) | calls faster than the server can refuse them | `memory` |
+//! | a health watcher for each connection, and 128 reflection calls (`unauthenticated`) | floods of anonymous calls | `unauthenticated` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
 //! | turns for each principal (`admission`) | one principal whose calls delay all others | `tests/it/api/admission/mod.rs` |
 //! | half of those calls may wait (`wait_quota`) | one tenant whose waiting calls take all slots | `tests/it/api/permissions/stuck_tenant.rs` |
-//! | `limits.streams`, `limits.streams_per_principal`, and their connections (`quota`) | subscribers that leave no room for decisions | `streams` |
+//! | `limits.streams`, `limits.streams_per_principal`, and their connections ([`limits`]) | subscribers that leave no room for decisions | `streams` |
 //! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/api/plain_http/mod.rs` |
 //! | 512 KiB, also decompressed, and 10 s for a request (`bodies`, `connect`) | requests that never end | `calls` |
 //! | a fifth of the process's memory (`memory`) | large requests and lists that nobody reads | `memory` |
@@ -31,6 +31,7 @@ mod abandoned_request;
 mod admission;
 pub mod auth_layer;
 pub mod bodies;
+pub mod call_slot;
 pub(crate) mod connect;
 pub mod deadline;
 pub(crate) mod grpc_server;
@@ -40,10 +41,8 @@ pub mod limits;
 mod memory;
 pub(crate) mod metrics;
 pub mod page_limits;
-mod quota;
 pub(crate) mod reflection;
 pub mod timeout_header;
 pub(crate) mod unauthenticated;
-mod unauthenticated_quota;
 mod wait_quota;
 mod write_timeout;

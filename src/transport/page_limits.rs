@@ -1,46 +1,47 @@
-//! The API's limits on calls, memory and unread responses, for an extension's own listener.
+//! Admits the requests of the inbox's listener, and limits its unread responses.
 
-use std::{error, sync::Arc};
+use std::{error, sync::Arc, time::Duration};
 
 use approval_api::names::Principal;
-use approval_core::error::Error;
+use approval_limits::{Limit, Limiter, Refusal};
 use approval_runtime::listener::Peer;
 use tonic::{body::Body, codegen::Bytes};
 
 use super::{
     bodies,
-    limits::{CallKind, CallLimits, CallSlot, Limits},
+    call_slot::{CallSlot, Pool},
+    write_timeout::UnreadTracker,
 };
 
 /// The slots of one listener. A request or a stream protects its connection from eviction.
-pub struct PageLimits(CallLimits);
+pub struct PageLimits(Arc<Pool>);
 
 impl PageLimits {
-    pub fn new(limits: Limits) -> Self {
-        Self(CallLimits::new(limits))
+    pub fn new(limiter: &Limiter, write_timeout: Duration) -> Self {
+        Self(Pool::new(limiter, Limit::PageMemory, UnreadTracker::new(write_timeout)))
     }
 
     /// Closes the connections whose client does not read a response in time, until it is dropped.
     pub async fn close_overdue(&self) {
-        self.0.unread().clone().close_overdue().await;
+        self.0.unread.clone().close_overdue().await;
     }
 
-    /// Fails with [`Error::TooManyCalls`] or [`Error::Overloaded`] at a limit.
-    pub fn request(&self, principal: &Principal, peer: &Peer) -> Result<Arc<CallSlot>, Error> {
-        self.0.take(CallKind::Unary, principal, &peer.connection)
-    }
-
-    /// Fails as [`Self::request`] does.
-    pub fn stream(&self, principal: &Principal, peer: &Peer) -> Result<Arc<CallSlot>, Error> {
-        self.0.take(CallKind::Stream, principal, &peer.connection)
+    pub fn take(
+        &self,
+        limit: Limit,
+        person: &Principal,
+        peer: &Peer,
+    ) -> Result<Arc<CallSlot>, Refusal> {
+        let permit = self.0.limiter.share(limit, person).try_acquire()?;
+        Ok(Arc::new(self.0.slot(Some(person), Some(permit), &peer.connection)))
     }
 
     /// A request that is never refused. Beyond the limits, its connection only ranks as recently
     /// authenticated.
-    pub fn urgent_request(&self, principal: &Principal, peer: &Peer) -> Arc<CallSlot> {
-        self.request(principal, peer).unwrap_or_else(|_| {
+    pub fn take_urgent(&self, person: &Principal, peer: &Peer) -> Arc<CallSlot> {
+        self.take(Limit::PageRequests, person, peer).unwrap_or_else(|_| {
             drop(peer.connection.busy());
-            self.0.take_unlimited(Some(principal), &peer.connection)
+            Arc::new(self.0.slot(Some(person), None, &peer.connection))
         })
     }
 
@@ -56,7 +57,7 @@ impl PageLimits {
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: error::Error + Send + Sync + 'static,
     {
-        let slot = slot.unwrap_or_else(|| self.0.take_unlimited(None, &peer.connection));
+        let slot = slot.unwrap_or_else(|| Arc::new(self.0.slot(None, None, &peer.connection)));
         // A stream or a download may take longer. The listener closes it if it stalls.
         if response.body().size_hint().exact().is_some() {
             slot.complete();

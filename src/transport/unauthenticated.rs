@@ -1,4 +1,5 @@
-//! Health and reflection, which need no credential.
+//! Health and reflection, which need no credential. Their limits apply to the whole server, because
+//! a load balancer puts all its clients on one connection.
 
 use std::{
     convert::Infallible,
@@ -7,7 +8,8 @@ use std::{
 };
 
 use approval_core::error::Error;
-use approval_runtime::{listener::Peer, telemetry::metrics::METRICS};
+use approval_limits::Limit;
+use approval_runtime::listener::Peer;
 use tokio::time::timeout;
 use tonic::{
     body::Body,
@@ -15,11 +17,17 @@ use tonic::{
     server::NamedService,
 };
 
-use super::{limits::CallLimits, unauthenticated_quota::UnauthenticatedKind};
+use super::limits::CallLimits;
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// The largest request, in bytes. It holds one name.
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 * 1024;
+
+/// The memory of a health check or watch, without its responses.
+const HEALTH_CALL_BYTES: usize = 16 * 1024;
+
+/// A reflection call keeps the buffer of its last response, which can have the whole API.
+const REFLECTION_CALL_BYTES: usize = 256 * 1024;
 
 /// A service without authentication, behind the limits for its kind of call.
 #[derive(Clone, Debug)]
@@ -48,10 +56,21 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let kind = UnauthenticatedKind::from_path(request.uri().path());
+        let (limit, bytes) = match request.uri().path() {
+            "/grpc.health.v1.Health/Watch" => (Some(Limit::HealthWatches), HEALTH_CALL_BYTES),
+            path if path.starts_with("/grpc.reflection.") => {
+                (Some(Limit::ReflectionCalls), REFLECTION_CALL_BYTES)
+            }
+            // With a limit on health checks, anybody could make the server's probes fail.
+            _ => (None, HEALTH_CALL_BYTES),
+        };
         let peer = request.extensions().get::<Peer>().ok_or(Error::Unauthenticated);
+        let slot = peer.and_then(|peer| {
+            let slot = self.call_limits.take_unauthenticated(limit, bytes, &peer.connection);
+            slot.map_err(|refusal| refusal.report(None))
+        });
 
-        match peer.and_then(|peer| self.call_limits.take_unauthenticated(kind, &peer.connection)) {
+        match slot {
             Ok(slot) => {
                 let response = self.service.call(request);
                 Box::pin(async move {
@@ -62,10 +81,7 @@ where
                     })
                 })
             }
-            Err(error) => {
-                METRICS.refused_by_server_limit.inc();
-                Box::pin(async { Ok(to_status(error).into_http()) })
-            }
+            Err(error) => Box::pin(async { Ok(to_status(error).into_http()) }),
         }
     }
 }

@@ -107,10 +107,11 @@ const (
 	ErrorReason_ERROR_REASON_OUTCOME_UNKNOWN ErrorReason = 33
 	// The policy was reloaded during the call. Nothing was changed; retry.
 	ErrorReason_ERROR_REASON_POLICY_RELOADED ErrorReason = 34
-	// The server is overloaded; retry after the delay in RetryInfo.
+	// The server is overloaded; retry after the delay in RetryInfo. Metadata
+	// "limit_name".
 	ErrorReason_ERROR_REASON_OVERLOADED ErrorReason = 35
 	// The caller has too many calls or streams in progress; retry once some have
-	// finished.
+	// finished. Metadata "limit_name".
 	ErrorReason_ERROR_REASON_TOO_MANY_CALLS ErrorReason = 36
 	// The server is shutting down; retry elsewhere.
 	ErrorReason_ERROR_REASON_DRAINING ErrorReason = 37

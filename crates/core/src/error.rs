@@ -253,12 +253,13 @@ errors! {
     /// The policy and tokens were reloaded after the caller's permissions were checked.
     #[error("the policy was reloaded during the call, so this attempt changed nothing; try again")]
     PolicyReloaded => Unavailable, "POLICY_RELOADED";
-    /// The server is overloaded.
-    #[error("the server is overloaded; try again later, or use another server")]
-    Overloaded => Unavailable, "OVERLOADED";
-    /// One principal, or one connection without a credential, has too many calls in progress.
-    #[error("you have too many calls or streams in progress; wait for some to finish")]
-    TooManyCalls => ResourceExhausted, "TOO_MANY_CALLS";
+    /// The total of the named limit is used up. `approval_limits::Refusal` creates this error and
+    /// the next, so that they are counted and logged.
+    #[error("the server is overloaded (limit: {0}); try again later, or use another server")]
+    Overloaded(&'static str) => Unavailable, "OVERLOADED";
+    /// The principal's share of the named limit is used up.
+    #[error("you have too many calls or streams in progress (limit: {0}); wait for some to finish")]
+    TooManyCalls(&'static str) => ResourceExhausted, "TOO_MANY_CALLS";
     /// The request's body timed out or was cut off. The request may be valid, because a busy server
     /// or the network can cause both.
     #[error("the complete request did not arrive in time, so this attempt changed nothing; try again")]
@@ -290,6 +291,9 @@ impl Error {
             Self::ResultRecorded(result) => Some(("result", result.as_str().to_owned())),
             Self::TooManyPending { limit } | Self::TooManyStops { limit } => {
                 Some(("limit", limit.to_string()))
+            }
+            Self::Overloaded(name) | Self::TooManyCalls(name) => {
+                Some(("limit_name", (*name).to_owned()))
             }
             _ => None,
         }

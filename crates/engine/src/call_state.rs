@@ -3,12 +3,12 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use approval_api::names::Principal;
 use approval_core::error::Error;
+use approval_limits::{Limit, Permit, Refusal, Share};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::turns::Turn;
 
 /// How long a commit may stay in doubt before its outcome is reported as unknown. This outlasts a
 /// failover with Patroni's default settings after a machine has died.
@@ -26,10 +26,10 @@ struct State {
     /// Whether an earlier step has created or joined a request.
     has_request: bool,
     is_timed_out: bool,
-    /// Whether the handler is waiting behind its own principal's calls.
-    is_queued: bool,
+    /// The limit at which the call is waiting behind its own principal's calls.
+    queued_at: Option<Limit>,
     database_check: Option<DatabaseCheck>,
-    turn: Option<Turn>,
+    turn: Option<Permit>,
     /// The database's time, and when it was recorded.
     database_time: Option<(Timestamp, Instant)>,
 }
@@ -49,19 +49,13 @@ impl State {
     }
 
     fn timeout_error(&self) -> Error {
-        if self.has_request {
-            Error::TimedOutAfterRequest
-        } else if self.is_queued && !self.is_database_stalled() {
-            Error::TooManyCalls
-        } else {
-            Error::TimedOut
-        }
+        if self.has_request { Error::TimedOutAfterRequest } else { Error::TimedOut }
     }
 }
 
 impl CallState {
     /// Keeps a turn until the call's work has ended, even if its client cancels it earlier.
-    pub fn keep_turn(&self, turn: Turn) {
+    pub fn keep_turn(&self, turn: Permit) {
         self.0.lock().turn = Some(turn);
     }
 
@@ -71,7 +65,7 @@ impl CallState {
 
     /// Whether the call has a turn for which it had to wait.
     pub fn has_queued(&self) -> bool {
-        self.0.lock().turn.as_ref().is_some_and(Turn::has_queued)
+        self.0.lock().turn.as_ref().is_some_and(Permit::has_queued)
     }
 
     /// Ends the turn of a call that continues as a stream.
@@ -83,7 +77,8 @@ impl CallState {
     pub async fn next_turn(&self) {
         let turn = self.0.lock().turn.take();
         if let Some(turn) = turn {
-            self.keep_turn(self.wait_in_queue(turn.requeue()).await);
+            let share = turn.release();
+            self.keep_turn(self.wait_in_queue(&share).await);
         }
     }
 
@@ -99,18 +94,29 @@ impl CallState {
         time.checked_add(recorded.elapsed()).ok()
     }
 
-    /// Tells [`Self::wait_in_queue`] how to find out whether the database is responding.
+    /// Tells [`Self::blame_queue`] how to find out whether the database is responding.
     pub fn check_database_with(&self, is_responding: impl Fn() -> bool + Send + 'static) {
         self.0.lock().database_check = Some(DatabaseCheck(Box::new(is_responding)));
     }
 
-    /// Waits for a further turn in a handler. A timeout meanwhile blames the database only if that
-    /// has stalled.
-    pub async fn wait_in_queue(&self, turn: impl Future<Output = Turn>) -> Turn {
-        self.0.lock().is_queued = true;
-        let turn = turn.await;
-        self.0.lock().is_queued = false;
+    /// Waits for a turn, and remembers the limit for [`Self::blame_queue`].
+    pub async fn wait_in_queue(&self, share: &Share) -> Permit {
+        self.0.lock().queued_at = Some(share.limit());
+        let turn = share.turn().await;
+        self.0.lock().queued_at = None;
         turn
+    }
+
+    /// Replaces a timeout with a refusal if the call was waiting behind its principal's calls. If
+    /// the database has stalled, it holds up those calls, so the error stays.
+    pub fn blame_queue(&self, error: Error, principal: Option<&Principal>) -> Error {
+        let state = self.0.lock();
+        match state.queued_at {
+            Some(limit) if error == Error::TimedOut && !state.is_database_stalled() => {
+                Refusal::Principal(limit).report(principal)
+            }
+            _ => error,
+        }
     }
 
     /// Records that the commit begins, so that a timeout no longer reports that nothing changed.

@@ -7,7 +7,6 @@
 //! | [`feed`] | new events, from the database to subscribers and to waiting calls |
 //! | [`auth`] | tokens, certificates and JWTs: who is calling, and what they may do |
 //! | [`call_state`] | whether a call that times out has a commit in progress |
-//! | [`turns`] | makes a caller that sends too much wait behind itself |
 //!
 //! A module depends only on those below it in this table. `scripts/check-architecture` checks this.
 
@@ -18,4 +17,3 @@ pub mod call_state;
 pub mod executor;
 pub mod feed;
 pub mod retry;
-pub mod turns;

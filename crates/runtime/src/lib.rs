@@ -14,7 +14,6 @@ pub mod pem;
 pub mod process;
 #[cfg(feature = "server")]
 pub mod restart;
-pub mod shares;
 pub mod telemetry;
 pub mod tls;
 pub mod tls_reload;

@@ -3,6 +3,7 @@
 
 use approval_api::names::Principal;
 use approval_core::approval::people::{Actor, target::alias_keys};
+use approval_limits::Limit;
 use tokio::task::JoinHandle;
 
 use super::{Store, StoreError, client::rows::Columns};
@@ -52,7 +53,7 @@ impl Store {
         // After a restart, most are stored already, and need not queue for a write.
         let missing = self.missing_aliases(caller).await?;
         if !missing.is_empty() {
-            let _permit = self.limits.alias_write().await?;
+            let _permit = self.limits.limiter.total(Limit::AliasWrites).acquire().await;
             self.write(INSERT, &[&missing, &caller.principal.as_str()]).await?;
         }
         Ok(())

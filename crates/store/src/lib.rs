@@ -15,6 +15,7 @@ use std::{collections::HashSet, path::PathBuf, sync::Arc};
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::people::Actor, error::Error};
+use approval_limits::{Limit, Permit};
 use deadpool::{
     Runtime, Status,
     managed::{BuildError, Pool, PoolError},
@@ -22,7 +23,6 @@ use deadpool::{
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prometheus::PullingGauge;
-use tokio::sync::OwnedSemaphorePermit;
 
 mod aliases;
 pub mod announcements;
@@ -57,7 +57,7 @@ use client::{
     lease::Lease,
     url::Url,
 };
-use connection_limits::{ConnectionLimits, Permits};
+use connection_limits::ConnectionLimits;
 pub use error::{CONNECTION_OUTAGE, Cause, StoreError, WRITE_OUTAGE};
 
 /// The address of the database.
@@ -174,6 +174,10 @@ impl Store {
         self.pool.close();
     }
 
+    pub fn pool_size(&self) -> usize {
+        self.limits.limiter.capacity().pool_size
+    }
+
     /// A handle that writes Merkle leaves for new events.
     pub fn with_leaves(self) -> Self {
         Self { writes_leaves: true, ..self }
@@ -199,7 +203,7 @@ impl Store {
     }
 
     async fn connection(&self) -> Result<Lease, StoreError> {
-        self.checkout([None, None]).await
+        self.checkout(None).await
     }
 
     fn with_limits(&self, limits: ConnectionLimits) -> Self {
@@ -221,29 +225,28 @@ impl Store {
     /// Waits until no other call on this server is stopping or resuming in the namespace. The
     /// call waits behind its own principal's calls, and then behind at most one of each other
     /// principal.
-    pub async fn stop_permits(
-        &self,
-        principal: &Principal,
-        namespace: &Namespace,
-    ) -> Result<[OwnedSemaphorePermit; 2], StoreError> {
-        self.limits.stop_write(principal, namespace).await
+    pub async fn stop_permits(&self, principal: &Principal, namespace: &Namespace) -> [Permit; 2] {
+        let limiter = &self.limits.limiter;
+        let own = limiter.share(Limit::StopWrites, (principal, namespace)).acquire().await;
+        let shared = limiter.share(Limit::StopWrites, namespace).acquire().await;
+        [shared, own]
     }
 
     /// A connection for a lookup by key.
     async fn lookup_connection(&self) -> Result<Lease, StoreError> {
-        self.checkout(self.limits.lookup().await?).await
+        self.checkout(Some(self.limits.lookups.acquire().await)).await
     }
 
     /// A connection for a list or a stream.
     async fn reading_connection(&self) -> Result<Lease, StoreError> {
-        self.checkout(self.limits.read().await?).await
+        self.checkout(Some(self.limits.reads.acquire().await)).await
     }
 
     /// Boxed, or the compiler would prove for every handler again that the pool's future is `Send`.
-    fn checkout(&self, permits: Permits) -> BoxFuture<'_, Result<Lease, StoreError>> {
+    fn checkout(&self, permit: Option<Permit>) -> BoxFuture<'_, Result<Lease, StoreError>> {
         Box::pin(async move {
             match self.pool.get().await {
-                Ok(connection) => Ok(Lease::new(connection, permits)),
+                Ok(connection) => Ok(Lease::new(connection, permit)),
                 Err(PoolError::Backend(failure)) => Err(failure),
                 Err(error) => Err(StoreError::unavailable(error.to_string())),
             }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use approval_api::names::Namespace;
+use approval_limits::{Capacity, Limit};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
@@ -27,11 +28,10 @@ pub(crate) struct LockWaits {
 }
 
 impl LockWaits {
-    /// A quarter of the pool, and one more for stops unless that could be the last connection.
-    pub(crate) fn new(pool_size: usize) -> Self {
+    pub(crate) fn new(capacity: &Capacity) -> Self {
         Self {
-            shared: Semaphore::new((pool_size / 4).max(1)),
-            for_stops: Semaphore::new(usize::from(pool_size > 2)),
+            shared: Semaphore::new(Limit::LockWaits.size(capacity).total),
+            for_stops: Semaphore::new(Limit::StopLockWaits.size(capacity).total),
         }
     }
 }

@@ -11,7 +11,7 @@ use approval_routes::decision::Upgrade;
 use approval_service::{
     extension::auth::Caller,
     rpc::{gate_answer::GateAnswer, require::ParsedRequire},
-    transport::limits::CallSlot,
+    transport::call_slot::CallSlot,
 };
 
 use super::{

@@ -11,7 +11,7 @@ use approval_routes::Wait;
 use approval_service::{
     extension::auth::Caller,
     rpc::{ApprovalService, gate_answer::GateAnswer, require::ParsedRequire},
-    transport::limits::CallSlot,
+    transport::call_slot::CallSlot,
 };
 use jiff::Timestamp;
 use tokio::time::Instant;

@@ -7,17 +7,13 @@ use std::{
 };
 
 use approval_api::names::Principal;
-use approval_core::error::Error;
-use approval_runtime::{http_server::HttpLimits, listener::Peer, shares::Shares};
+use approval_runtime::{http_server::HttpLimits, listener::Peer};
 use approval_service::{
     extension::{
-        Class, TurnQueue,
+        limits::{Limit, MAX_PAGE_CONNECTIONS, Share},
         logins::{KeyHash, Session},
     },
-    transport::{
-        limits::{CallSlot, Limits},
-        page_limits::PageLimits,
-    },
+    transport::call_slot::CallSlot,
 };
 use axum::{
     Extension,
@@ -28,7 +24,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
-use tokio::sync::Semaphore;
 
 use crate::{
     Inbox,
@@ -41,46 +36,14 @@ use crate::{
     view::layout::{Problem, redirect},
 };
 
-pub const MAX_CONNECTIONS: usize = 1_000;
-
-/// The maximum number of pages that are built at once, for all users. A page can hold megabytes of
-/// contexts while it is built. The stop's pages have the same number again.
-pub(crate) const MAX_CONCURRENT_PAGES: usize = 8;
-
-/// The maximum number of pages that are laid out at once. With only one, a large request would hold
-/// up the pages of all others.
-const MAX_CONCURRENT_LAYOUTS: usize = 2;
-
-/// The maximum number of one person's concurrent downloads. Each holds a few megabytes while the
-/// browser does not read.
-const MAX_EXPORTS_PER_PERSON: usize = 2;
-
-/// A form with hundreds of decisions takes megabytes, and queues many commands.
-const MAX_GROUP_FORMS_PER_PERSON: usize = 2;
-
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// Open pages keep a connection each. Behind a proxy, connections stay open between requests.
 pub(crate) const HTTP_LIMITS: HttpLimits = HttpLimits {
-    connections: MAX_CONNECTIONS,
+    connections: MAX_PAGE_CONNECTIONS,
     max_connection_age: Duration::from_hours(1),
     header_timeout: Duration::from_secs(75),
-    write_timeout: WRITE_TIMEOUT,
+    write_timeout: Duration::from_secs(60),
     header_bytes: 16 * 1024,
     keep_alive: true,
-};
-
-const CALL_LIMITS: Limits = Limits {
-    connections: MAX_CONNECTIONS,
-    calls: MAX_CONNECTIONS,
-    calls_per_principal: 32,
-    streams: MAX_CONNECTIONS,
-    // Hidden pages don't hold a stream.
-    streams_per_principal: 10,
-    memory: 32 * 1024 * 1024,
-    write_timeout: WRITE_TIMEOUT,
-    // HTTP/1.1 has no pings.
-    ping_interval: Duration::MAX,
 };
 
 /// How a route admits a signed-in person.
@@ -101,59 +64,28 @@ pub(crate) enum RouteKind {
     Stream,
 }
 
-/// The limits that all routes share. The semaphores are never closed.
-pub(crate) struct Admission {
-    pub(crate) slots: PageLimits,
-    /// Limits the concurrent reads of each session. Until a session has been read, its key is all
-    /// that tells people apart.
-    session_reads: Shares<(KeyHash, RouteKind)>,
-    pages: Arc<Semaphore>,
-    stop_pages: Arc<Semaphore>,
-    /// Held while requests are laid out and rendered, which takes the most memory.
-    pub(crate) layouts: Semaphore,
-    pub(crate) exports: Shares<Principal>,
-    /// Held from before a form with several decisions is expanded until its page is built. Take it
-    /// before a turn.
-    pub(crate) group_forms: Shares<Principal>,
-}
-
-impl Admission {
-    pub(crate) fn new() -> Self {
-        Self {
-            slots: PageLimits::new(CALL_LIMITS),
-            session_reads: Shares::new(1),
-            pages: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
-            stop_pages: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
-            layouts: Semaphore::new(MAX_CONCURRENT_LAYOUTS),
-            exports: Shares::new(MAX_EXPORTS_PER_PERSON),
-            group_forms: Shares::new(MAX_GROUP_FORMS_PER_PERSON),
-        }
-    }
-}
-
 impl RouteKind {
-    fn slot(self, inbox: &Inbox, person: &Principal, peer: &Peer) -> Result<Arc<CallSlot>, Error> {
-        let slots = &inbox.admission.slots;
-        match self {
-            Self::Page => slots.request(person, peer),
-            Self::Stream => slots.stream(person, peer),
+    /// Fails with the limit that has refused the request.
+    fn slot(self, inbox: &Inbox, person: &Principal, peer: &Peer) -> Result<Arc<CallSlot>, Limit> {
+        let limit = match self {
+            Self::Page => Limit::PageRequests,
+            Self::Stream => Limit::PageStreams,
             Self::StopPage | Self::Form | Self::StopForm | Self::Challenge => {
-                Ok(slots.urgent_request(person, peer))
+                return Ok(inbox.slots.take_urgent(person, peer));
             }
-        }
+        };
+        inbox.slots.take(limit, person, peer).map_err(|refusal| {
+            refusal.report(Some(person));
+            limit
+        })
     }
 
-    fn turns(self, inbox: &Inbox, person: &Principal) -> TurnQueue {
-        let turns = inbox.service.turns();
-        let Admission { pages, stop_pages, .. } = &inbox.admission;
+    fn turns(self, inbox: &Inbox, person: &Principal) -> Share {
+        let limiter = inbox.service.limiter();
         match self {
-            Self::Page | Self::Form | Self::Stream => {
-                turns.queue(person, Class::Read).within(pages)
-            }
-            Self::StopPage | Self::StopForm => {
-                turns.queue(person, Class::Emergency).within(stop_pages)
-            }
-            Self::Challenge => turns.queue(person, Class::Emergency),
+            Self::Page | Self::Form | Self::Stream => limiter.share(Limit::Pages, person),
+            Self::StopPage | Self::StopForm => limiter.share(Limit::StopPages, person),
+            Self::Challenge => limiter.share(Limit::StopPages, person).without_total(),
         }
     }
 }
@@ -168,7 +100,7 @@ pub(crate) async fn admit(
     let (mut parts, body) = request.into_parts();
     let key = inbox.session_key(&parts.headers).ok_or_else(|| sign_in_first(&parts))?;
     let (session, read_time) = read_session(&inbox, key, kind, &parts).await?;
-    let slot = kind.slot(&inbox, &session.principal, &peer).map_err(|_| too_many_requests())?;
+    let slot = kind.slot(&inbox, &session.principal, &peer).map_err(too_many_requests)?;
 
     let queued = Instant::now();
     let turns = kind.turns(&inbox, &session.principal);
@@ -225,14 +157,17 @@ async fn read_session(
     kind: RouteKind,
     parts: &Parts,
 ) -> Result<(Session, Timestamp), Response> {
-    let _permit = inbox.admission.session_reads.of(&(key, kind)).acquire_owned().await;
+    let _permit = inbox.service.limiter().share(Limit::SessionReads, (key, kind)).acquire().await;
     // An automatic refresh does not count as user activity.
     let found = inbox.session(&key, is_navigation(parts)).await.map_err(database_response)?;
     found.ok_or_else(|| sign_in_first(parts))
 }
 
-fn too_many_requests() -> Response {
-    let text = "Too many pages are loading at once. Wait a moment, and reload this page.";
+fn too_many_requests(limit: Limit) -> Response {
+    let text = format!(
+        "Too many pages are loading at once (limit: {}). Wait a moment, and reload this page.",
+        limit.name()
+    );
     let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many requests", text);
     let next = ("Back to inbox", "/".to_owned());
     ([(header::RETRY_AFTER, "1")], Problem { next, ..problem }).into_response()
@@ -247,5 +182,5 @@ pub(crate) async fn count_response(
 ) -> Response {
     let mut response = next.run(request).await;
     let slot = response.extensions_mut().remove::<Arc<CallSlot>>();
-    inbox.admission.slots.send(response, slot, &peer).map(Body::new)
+    inbox.slots.send(response, slot, &peer).map(Body::new)
 }

@@ -8,6 +8,7 @@
 use std::{mem, panic::AssertUnwindSafe};
 
 use anyhow::Context;
+use approval_service::extension::limits::MAX_CONCURRENT_PAGES;
 use axum::{
     extract::{Request, State},
     http::StatusCode,
@@ -17,8 +18,6 @@ use axum::{
 use futures_executor::ThreadPool;
 use futures_util::FutureExt;
 use tokio::{runtime::Handle, sync::oneshot};
-
-use crate::admission::MAX_CONCURRENT_PAGES;
 
 /// The pool's size. It is more than the two kinds of pages can occupy with all their permits, so
 /// they cannot hold up forms and logins. No thread is reserved: forms and logins can occupy all of

@@ -24,15 +24,16 @@ use approval_runtime::http_server;
 use approval_service::{
     extension::{auth::SignIn, logins::Logins},
     rpc::ApprovalService,
+    transport::page_limits::PageLimits,
     urls::PublicUrl,
 };
 use tokio::net::TcpListener;
 
-pub use self::{admission::MAX_CONNECTIONS, handler_pool::HandlerPool, routes::signed_in_paths};
 use self::{
-    admission::{Admission, HTTP_LIMITS},
+    admission::HTTP_LIMITS,
     auth::{login::LoginMethod, one_time_link::OneTimeLink, passkeys::Passkeys},
 };
+pub use self::{handler_pool::HandlerPool, routes::signed_in_paths};
 
 mod active_stops;
 mod admission;
@@ -70,7 +71,7 @@ struct Inbox {
     sign_in: SignIn,
     public_url: PublicUrl,
     login: LoginMethod,
-    admission: Admission,
+    slots: PageLimits,
     logins: Logins,
     handler_pool: HandlerPool,
 }
@@ -100,14 +101,14 @@ pub async fn serve(
     logins: Logins,
 ) {
     let Settings { listener, public_url, login, handler_pool } = settings;
-    let admission = Admission::new();
+    let slots = PageLimits::new(service.limiter(), HTTP_LIMITS.write_timeout);
     let inbox =
-        Arc::new(Inbox { service, sign_in, public_url, login, admission, logins, handler_pool });
+        Arc::new(Inbox { service, sign_in, public_url, login, slots, logins, handler_pool });
 
     let app = routes::router(inbox.clone());
     tokio::join!(
         http_server::serve(listener, app, HTTP_LIMITS),
-        inbox.admission.slots.close_overdue(),
+        inbox.slots.close_overdue(),
         inbox.end_sessions_on_reloads(),
     );
 }

@@ -13,8 +13,8 @@ use approval_layout::routine::NotRoutine;
 use approval_policy::Unlisted;
 use approval_service::{
     extension::{
-        Class,
         auth::{Caller, SlackUsers},
+        limits::Limit,
     },
     proto::{fields::FieldParser, grpc_status, links::page_of},
     rpc::{ApprovalService, decide::NewVerdict},
@@ -251,7 +251,8 @@ impl Dialogs {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<Review, Error> {
-        let _turn = self.service.turns().queue(caller.principal(), Class::Read).turn().await;
+        let share = self.service.limiter().share(Limit::Pages, caller.principal()).without_total();
+        let _turn = share.turn().await;
         let request = self.service.visible(caller, namespace, id).await?;
         let reader = self.service.detailed_reader(caller, &request).await?;
         let review = Review::new(&request, &reader);

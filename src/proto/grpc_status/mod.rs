@@ -128,7 +128,7 @@ fn with_message(error: &Error, mut message: String) -> Status {
     let mut details = ErrorDetails::new();
     let metadata = error.metadata().map(|(key, value)| (key.to_owned(), value));
     details.set_error_info(reason, DOMAIN, HashMap::from_iter(metadata));
-    if kind == ErrorKind::Unavailable || *error == Error::TooManyCalls {
+    if kind == ErrorKind::Unavailable || matches!(error, Error::TooManyCalls(_)) {
         details.set_retry_info(Some(RETRY_AFTER));
     }
     for Violation { field, description } in violations(error) {

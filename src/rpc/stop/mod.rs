@@ -17,10 +17,8 @@ use approval_core::{
     error::Error,
 };
 use approval_display::{stop_input::StopInput, stop_warning};
-use approval_engine::{
-    auth::{Caller, Scope, permissions::Rpc},
-    turns::Class,
-};
+use approval_engine::auth::{Caller, Scope, permissions::Rpc};
+use approval_limits::{Limit, Refusal};
 use approval_store::Store;
 use jiff::Timestamp;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -59,8 +57,8 @@ impl ApprovalService {
         let stop = self.create_stop(&caller, stop, reason).await?;
 
         // The stop is already active, so omit its impact instead of waiting long for a turn.
-        let queue = self.turns.queue(caller.principal(), Class::Emergency);
-        let Ok(_turn) = timeout(impact::COUNT_TIMEOUT, queue.turn()).await else {
+        let share = self.limiter.share(Limit::StopPages, caller.principal()).without_total();
+        let Ok(_turn) = timeout(impact::COUNT_TIMEOUT, share.turn()).await else {
             let stop = Some(convert::stop(&stop));
             return Ok(proto::StopResponse { stop, ..Default::default() });
         };
@@ -156,7 +154,9 @@ impl ApprovalService {
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
-        self.stops.check_sweep_backlog(stop)?;
+        if self.stops.has_sweep_backlog(stop) {
+            return Err(Refusal::Principal(Limit::ResumedStops).report(Some(caller.principal())));
+        }
 
         // During the wait for the lock, the caller may give up, lose their role or be stopped, and
         // the workspace may leave their subtree.
@@ -272,7 +272,7 @@ where
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         let permits = timeout_at(deadline, store.stop_permits(caller.principal(), namespace)).await;
-        let _permits = permits.map_err(|_| Error::LogLocked)??;
+        let _permits = permits.map_err(|_| Error::LogLocked)?;
         if let Some(error) = caller.call().timeout_error() {
             return Err(error);
         }

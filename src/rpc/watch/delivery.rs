@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::proto::WatchApprovalsResponse;
 use approval_core::error::Error;
-use approval_engine::turns::{MAX_SMALL_BYTES, TurnQueue};
+use approval_limits::{MAX_SMALL_BYTES, Share};
 use futures_util::{Stream, stream};
 use tokio::{
     sync::{
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     rpc::watch::{Update, Watch},
-    transport::limits::{CallSlot, ReservedMemory},
+    transport::call_slot::{CallSlot, ReservedMemory},
 };
 
 /// A subscriber that has stalled for this long gets no cached event before the server has looked
@@ -34,7 +34,7 @@ const CHANNEL_CAPACITY: usize = 16;
 pub(crate) fn stream(
     watch: Watch,
     slot: Arc<CallSlot>,
-    turns: TurnQueue,
+    turns: Share,
     write_timeout: Duration,
     draining: CancellationToken,
 ) -> impl Stream<Item = Result<WatchApprovalsResponse, Error>> {
@@ -106,7 +106,7 @@ async fn deliver(
     mut watch: Box<Watch>,
     sender: &mpsc::Sender<QueuedUpdate>,
     slot: &Arc<CallSlot>,
-    turns: &TurnQueue,
+    turns: &Share,
     write_timeout: Duration,
     draining: &CancellationToken,
 ) -> Result<(), Error> {

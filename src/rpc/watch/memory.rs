@@ -6,7 +6,7 @@ use approval_api::names::WorkspaceId;
 use approval_core::error::Error;
 
 use super::filter::EventFilter;
-use crate::transport::limits::{CallSlot, ReservedMemory};
+use crate::transport::call_slot::{CallSlot, ReservedMemory};
 
 /// The memory that an id needs in addition to its text: the allocation's header and padding, an
 /// entry in the filter, and a topic in both the subscription and the feed's index.

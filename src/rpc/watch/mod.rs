@@ -10,8 +10,8 @@ use approval_core::error::Error;
 use approval_engine::{
     auth::{Caller, ReadScope, permissions::Rpc},
     feed::{Subscription, Topic, cursor::Cursor},
-    turns::{Class, TurnQueue},
 };
+use approval_limits::{Limit, Share};
 use approval_store::{
     Store,
     approvals::listing::Selection,
@@ -62,7 +62,7 @@ pub(super) async fn watch_approvals(
     let namespace = slot.namespace.get().cloned();
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
-    let turns = service.turns.queue(caller.principal(), Class::Stream);
+    let turns = service.limiter.share(Limit::LargeEvents, caller.principal());
     let memory = FilterMemory::of(&slot);
     let start = Box::pin(async move {
         let call = caller.call().clone();
@@ -85,7 +85,7 @@ pub struct Watch {
     pending: VecDeque<Uuid>,
     /// Without turns, thousands of streams would queue for the principal's connections, in front of
     /// its lists.
-    page_turns: TurnQueue,
+    page_turns: Share,
     /// Messages to send before the first event: pending approvals, and then the bookmark.
     first: VecDeque<Update>,
     subscription: Subscription,
@@ -121,7 +121,7 @@ pub async fn start(
         mut memory,
     } = query;
 
-    let page_turns = service.turns.queue(caller.principal(), Class::Start);
+    let page_turns = service.limiter.share(Limit::StreamStarts, caller.principal());
     let caller = caller.into_calling(Rpc::WatchApprovals);
     let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = permissions.read_scope()?;

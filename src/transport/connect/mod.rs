@@ -18,6 +18,7 @@ use std::{
 
 use approval_core::error::Error;
 use approval_engine::auth::permissions::grants_for;
+use approval_limits::Limit;
 use approval_runtime::listener::Peer;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use flate2::read::GzDecoder;
@@ -36,13 +37,16 @@ use tonic_types::pb;
 
 use super::{
     bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
-    limits::{CallLimits, CallSlot},
-    unauthenticated_quota::UnauthenticatedKind,
+    call_slot::CallSlot,
+    limits::CallLimits,
 };
 use crate::proto::{self, grpc_status::to_status};
 
 /// A parsed message takes at most this many times the memory of its JSON.
 const JSON_MEMORY_FACTOR: usize = 80;
+
+/// The memory of a refused call until its error has been sent, without the error.
+const ERROR_RESPONSE_BYTES: usize = 4 * 1024;
 
 /// The maximum number of characters of a JSON error message. Parsers include their input in it.
 const MAX_JSON_ERROR_CHARS: usize = 200;
@@ -121,7 +125,8 @@ pub(super) async fn respond_unauthenticated(
     call_limits: &CallLimits,
 ) -> http::Response<Body> {
     let slot = request.extensions().get::<Peer>().and_then(|peer| {
-        call_limits.take_unauthenticated(UnauthenticatedKind::Refusal, &peer.connection).ok()
+        let limit = Some(Limit::ErrorResponses);
+        call_limits.take_unauthenticated(limit, ERROR_RESPONSE_BYTES, &peer.connection).ok()
     });
     let Some(slot) = slot else { return response.map(|_| Body::empty()) };
 

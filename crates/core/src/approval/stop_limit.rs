@@ -57,25 +57,15 @@ impl ExistingStops {
     }
 }
 
-/// Delays a resume while the stop's creator has too many resumed stops that are not swept yet.
+/// Whether a resume must wait, because the stop's creator has too many unswept, resumed stops.
 ///
 /// Servers keep those in memory too, and a loop can stop and resume faster than they are swept.
 /// Delaying the resume bounds that loop without ever refusing a stop.
-///
-/// # Errors
-///
-/// [`Error::TooManyCalls`], which callers retry.
-pub fn check_sweep_backlog<'a>(
-    stop: &Stop,
-    unswept: impl IntoIterator<Item = &'a Stop>,
-) -> Result<(), Error> {
+pub fn has_sweep_backlog<'a>(stop: &Stop, unswept: impl IntoIterator<Item = &'a Stop>) -> bool {
     let backlog = unswept
         .into_iter()
         .filter(|other| other.is_resumed && other.stopped_by == stop.stopped_by)
         .count();
 
-    if !stop.is_resumed && backlog >= MAX_ACTIVE_STOPS as usize {
-        return Err(Error::TooManyCalls);
-    }
-    Ok(())
+    !stop.is_resumed && backlog >= MAX_ACTIVE_STOPS as usize
 }

@@ -24,7 +24,7 @@ pub enum GrantedFor {
 /// A role that permits a call, and its extent.
 pub type Grant = (Role, GrantedFor);
 
-/// Determines whether a call waits for a [turn](crate::turns) before its handler starts.
+/// Determines whether a call waits for a [turn](approval_limits) before its handler starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RpcKind {
     /// Always takes a turn.

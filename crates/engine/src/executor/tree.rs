@@ -13,6 +13,7 @@ use approval_core::{
     approval::tree::{Change, Node},
     error::Error,
 };
+use approval_limits::MAX_TREE_TRANSACTIONS;
 use approval_store::{
     Store, StoreError,
     batch::{LockMode, LockWait},
@@ -29,9 +30,6 @@ use crate::{
     auth::{Scope, commit_permissions::CommitPermissions},
 };
 
-/// How many namespaces change their trees at once. Calls and stops need connections too.
-const MAX_TRANSACTIONS: usize = 3;
-
 pub(super) struct TreeQueues {
     waiting: Queues<TreeJob>,
     /// Limits the concurrent transactions. The semaphore is fair, so a namespace with a backlog
@@ -41,7 +39,7 @@ pub(super) struct TreeQueues {
 
 impl Default for TreeQueues {
     fn default() -> Self {
-        Self { waiting: Queues::default(), transactions: Semaphore::new(MAX_TRANSACTIONS) }
+        Self { waiting: Queues::default(), transactions: Semaphore::new(MAX_TREE_TRANSACTIONS) }
     }
 }
 

@@ -44,8 +44,8 @@ pub struct Metrics {
     pub log_lines_dropped: IntCounter,
     pub calls_handled: IntCounterVec,
     pub calls_seconds: HistogramVec,
-    pub refused_by_principal_limit: IntCounter,
-    pub refused_by_server_limit: IntCounter,
+    /// Labelled with `principal` or `server`, and with the limit's name.
+    pub refused_calls: IntCounterVec,
     pub gate_not_required: IntCounter,
     pub gate_exempt: IntCounter,
     pub gate_approved: IntCounter,
@@ -102,12 +102,6 @@ impl Metrics {
         )?;
 
         let call = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-        let [refused_by_principal_limit, refused_by_server_limit] = counters(
-            "approval_authority_refused_calls_total",
-            "Calls and streams refused because a limit was reached, by limit",
-            "limit",
-            ["principal", "server"],
-        )?;
         let [
             gate_not_required,
             gate_exempt,
@@ -191,8 +185,11 @@ impl Metrics {
                 &call[..3],
                 CALL_SECONDS_BUCKETS.to_vec()
             )?,
-            refused_by_principal_limit,
-            refused_by_server_limit,
+            refused_calls: register_int_counter_vec!(
+                "approval_authority_refused_calls_total",
+                "Calls and streams refused because a limit was reached, by limit",
+                &["limit", "limit_name"]
+            )?,
             gate_not_required,
             gate_exempt,
             gate_approved,

@@ -156,7 +156,9 @@ impl Store {
     ///
     /// [`StoreError::TooLarge`] if there are several calls, and their approvals exceed 8 MiB.
     pub async fn look_up(&self, calls: &Calls<'_>) -> Result<Lookup, StoreError> {
-        let lease = self.checkout(self.limits.gate_lookup().await?).await?;
+        // The gate never waits behind the lookups of other callers.
+        let lookups = self.limits.lookups.clone().without_total();
+        let lease = self.checkout(Some(lookups.acquire().await)).await?;
         let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
         let mut inputs = CallInputs::from_rows(calls, &rows)?.inputs;
 

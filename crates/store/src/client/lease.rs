@@ -7,13 +7,11 @@ use std::{
     time::Duration,
 };
 
+use approval_limits::Permit;
 use deadpool::managed::Object;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use tokio::{
-    sync::OwnedSemaphorePermit,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 use tokio_postgres::{Row, types::ToSql};
 
 use super::{
@@ -35,20 +33,17 @@ pub(crate) struct Lease {
     pub(super) sent_reads: AtomicUsize,
     /// When a step of a read last began or ended. See [`Self::read_step`].
     last_progress: Mutex<Instant>,
-    _permits: [Option<OwnedSemaphorePermit>; 2],
+    _permit: Option<Permit>,
 }
 
 impl Lease {
-    pub(crate) fn new(
-        connection: Object<Connector>,
-        permits: [Option<OwnedSemaphorePermit>; 2],
-    ) -> Self {
+    pub(crate) fn new(connection: Object<Connector>, permit: Option<Permit>) -> Self {
         Self {
             connection: Some(connection),
             is_broken: AtomicBool::new(false),
             sent_reads: AtomicUsize::new(0),
             last_progress: Mutex::new(Instant::now()),
-            _permits: permits,
+            _permit: permit,
         }
     }
 

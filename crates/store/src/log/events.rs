@@ -199,7 +199,10 @@ impl LogReader {
 impl Store {
     /// Waits for a connection. Meanwhile another reader may have read what the caller needs.
     pub async fn log_reader(&self) -> Result<LogReader, StoreError> {
-        Ok(LogReader { lease: self.checkout(self.limits.catch_up().await?).await? })
+        let queued = self.limits.catch_ups.acquire().await;
+        let permit = self.limits.reads.acquire().await;
+        drop(queued);
+        Ok(LogReader { lease: self.checkout(Some(permit)).await? })
     }
 
     /// At most `limit` events after a position, in order and without a gap. There are fewer if they

@@ -6,8 +6,8 @@ use approval_api::{names::Namespace, selector::Selector};
 use approval_core::error::Error;
 use approval_service::{
     extension::{
-        TurnQueue,
         auth::{Caller, Rpc, SignIn},
+        limits::Share,
         logins::{KeyHash, Session},
     },
     proto::{
@@ -46,7 +46,7 @@ pub(crate) struct AdmittedUser {
     pub(crate) key: KeyHash,
     pub(crate) session: Session,
     pub(crate) now: Timestamp,
-    pub(crate) turns: TurnQueue,
+    pub(crate) turns: Share,
     /// Whether every response of the route is a page.
     pub(crate) is_page: bool,
 }
@@ -63,7 +63,7 @@ pub(crate) struct CurrentUser {
     /// Whether a script fetches the page to update it.
     pub(crate) is_refresh: bool,
     /// The turns in which this request's page is built.
-    pub(crate) turns: TurnQueue,
+    pub(crate) turns: Share,
     /// See [`Inbox::group_update_link`].
     group_update_link: Option<(&'static str, String)>,
     session: Session,

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use approval_api::proto;
 use approval_core::error::Error;
-use approval_service::proto::links::{link, page_of};
+use approval_service::{
+    extension::limits::Limit,
+    proto::links::{link, page_of},
+};
 use askama::Template;
 use axum::{
     extract::{Path, State},
@@ -124,7 +127,7 @@ pub(super) async fn render_page(
     let rejected = rejected.map_err(|error| user.problem(&error))?;
     let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
 
-    let _permit = inbox.admission.layouts.acquire().await;
+    let _permit = inbox.service.limiter().total(Limit::Layouts).acquire().await;
     let (card, details) = request.lay_out(&rejected);
     let page = ApprovalPage {
         has_just_decided,

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use approval_api::{names::Namespace, proto};
 use approval_core::{approval::signature::Signature, error::Error};
 use approval_service::{
-    extension::auth::Caller,
+    extension::{
+        auth::Caller,
+        limits::{Limit, Permit},
+    },
     proto::links::{link, page_of},
     rpc::decide::NewVerdict,
 };
@@ -16,7 +19,6 @@ use axum::{
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use serde::Deserialize;
-use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::{
@@ -105,11 +107,12 @@ async fn wait_for_group_forms(
     inbox: &Inbox,
     user: &CurrentUser,
     form: &DecisionForm,
-) -> Option<OwnedSemaphorePermit> {
+) -> Option<Permit> {
     if form.selected().len() <= 1 {
         return None;
     }
-    inbox.admission.group_forms.of(user.caller.principal()).acquire_owned().await.ok()
+    let share = inbox.service.limiter().share(Limit::GroupForms, user.caller.principal());
+    Some(share.acquire().await)
 }
 
 /// Records one verdict for each id, and returns the results in the same order. `signatures` is

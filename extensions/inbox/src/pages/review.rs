@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use approval_core::approval::ApprovalView;
 use approval_display::{difference::differences, summary::Summary};
-use approval_service::proto::links::{link, page_of};
+use approval_service::{
+    extension::limits::Limit,
+    proto::links::{link, page_of},
+};
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use serde::Deserialize;
@@ -138,7 +141,7 @@ pub(super) async fn render_page(
         refresh_url: this,
         ..ReviewPage::default()
     };
-    let _permit = inbox.admission.layouts.acquire().await;
+    let _permit = inbox.service.limiter().total(Limit::Layouts).acquire().await;
     page.add_requests(requests, excluded, &rejected);
     page.finish(ids, draft);
     Ok(render(StatusCode::OK, &page))

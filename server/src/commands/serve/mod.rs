@@ -15,6 +15,7 @@ use approval_inbox::{
     auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
     config::InboxConfig,
 };
+use approval_limits::MAX_PAGE_CONNECTIONS;
 use approval_notify::{Delays, EndpointGroup};
 use approval_runtime::{
     admin::{self, Readiness},
@@ -285,7 +286,7 @@ fn limits(config: &Config) -> Result<Limits> {
     let LimitsConfig { connections, calls, calls_per_principal, streams, streams_per_principal } =
         config.limits;
     let share = memory_limit::allowed() / MEMORY_SHARE_DIVISOR;
-    let browsers = if config.inbox.is_some() { inbox::MAX_CONNECTIONS } else { 0 };
+    let browsers = if config.inbox.is_some() { MAX_PAGE_CONNECTIONS } else { 0 };
     let files = open_files(config.database.pool_size + browsers)?;
     let connections = connections.min(files).min(share / CONNECTION_BYTES);
 

@@ -60,6 +60,7 @@ async fn log_names_a_principal_at_its_limit() {
 
     let line = server.logs("refused a call at a limit").await.pop().unwrap();
     assert!(line.contains("principal=tokens:backend"), "{line}");
+    assert!(line.contains("limit_name=streams"), "{line}");
 }
 
 /// The generated client fails a call that races with the GOAWAY. Our clients retry it.

@@ -3,15 +3,13 @@
 use std::{net::SocketAddr, pin::pin};
 
 use approval_client::proto::{ListApprovalsRequest, Outcome};
-use approval_engine::{
-    auth::permissions::Rpc,
-    turns::Class::{Read, Start, Stream, Write},
-};
+use approval_engine::auth::permissions::Rpc;
+use approval_limits::Limit::{LargeEvents, LargeRequests, Reads, StreamStarts};
 use futures_util::future::join_all;
 use tonic::{Code, Request, client::Grpc, transport::Endpoint};
 use tonic_prost::ProstCodec;
 
-use super::{CLASSES, start};
+use super::{TURN_LIMITS, start};
 use crate::{
     edit::Edit,
     fixture::Fixture,
@@ -63,8 +61,8 @@ async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
             | Rpc::ListWorkspaces
             | Rpc::GetStats
             | Rpc::GetTraffic
-            | Rpc::ListObservedBackends => vec![(0, Some(Read))],
-            Rpc::WatchApprovals => vec![(0, Some(Start)), (LARGE_BYTES, Some(Start))],
+            | Rpc::ListObservedBackends => vec![(0, Some(Reads))],
+            Rpc::WatchApprovals => vec![(0, Some(StreamStarts)), (LARGE_BYTES, Some(StreamStarts))],
             Rpc::RequireApproval
             | Rpc::PrepareApproval
             | Rpc::WithdrawApproval
@@ -75,15 +73,15 @@ async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
             | Rpc::DeleteWorkspace
             | Rpc::CheckHttpRequest
             | Rpc::CheckToolCall
-            | Rpc::Check => vec![(0, None), (LARGE_BYTES, Some(Write))],
+            | Rpc::Check => vec![(0, None), (LARGE_BYTES, Some(LargeRequests))],
             Rpc::Decide | Rpc::RevokeApproval | Rpc::Stop => {
-                vec![(LARGE_BYTES, None), (HUGE_BYTES, Some(Write))]
+                vec![(LARGE_BYTES, None), (HUGE_BYTES, Some(LargeRequests))]
             }
         };
 
-        for (bytes, class) in sizes {
+        for (bytes, limit) in sizes {
             turns
-                .check(rpc.path(), class, async |subject| {
+                .check(rpc.path(), limit, async |subject| {
                     call(server.address, subject, rpc, bytes).await
                 })
                 .await;
@@ -94,9 +92,9 @@ async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
 #[tokio::test]
 async fn forward_auth_check_takes_a_turn_only_if_it_is_large() {
     let (Fixture { server, .. }, turns) = start().await;
-    for (bytes, class) in [(0, None), (LARGE_BYTES, Some(Write))] {
+    for (bytes, limit) in [(0, None), (LARGE_BYTES, Some(LargeRequests))] {
         turns
-            .check("/check", class, async |subject| {
+            .check("/check", limit, async |subject| {
                 let token = format!("Bearer {subject}-token-for-tests");
                 let headers = [("authorization", token.as_str())];
                 let body = "x".repeat(bytes);
@@ -114,7 +112,7 @@ async fn denial_revocation_and_stop_commit_without_a_turn() {
     let revoked = backend.require_pending_id("w2", "delete_workspace").await;
     bob.approve(&revoked).await;
 
-    let _held = turns.hold(&CLASSES).await;
+    let _held = turns.hold(&TURN_LIMITS).await;
     alice.deny(&denied).await;
     alice.revoke(&revoked, &"👍".repeat(2_000)).await.unwrap();
     alice.stop("", "").await.unwrap();
@@ -124,7 +122,7 @@ async fn denial_revocation_and_stop_commit_without_a_turn() {
 #[tokio::test]
 async fn stream_takes_a_turn_only_for_a_large_event() {
     let (Fixture { backend, alice, bob, .. }, turns) = start().await;
-    let held = turns.hold(&[Stream]).await;
+    let held = turns.hold(&[LargeEvents]).await;
     let mut stream = alice.watch(Default::default()).await.unwrap();
     let mut other_stream = bob.watch(Default::default()).await.unwrap();
     backend.require("w1", "delete_workspace").await;
@@ -141,7 +139,7 @@ async fn stream_takes_a_turn_only_for_a_large_event() {
 #[tokio::test]
 async fn queued_event_is_not_sent_after_the_role_was_narrowed() {
     let (Fixture { server, backend, alice, .. }, turns) = start().await;
-    let held = turns.hold(&[Stream]).await;
+    let held = turns.hold(&[LargeEvents]).await;
     let mut stream = alice.watch(Default::default()).await.unwrap();
     backend.ask(large_request("w1", "delete_workspace", LARGE_BYTES)).await.unwrap();
     turns.until_waiting(1).await;
@@ -160,7 +158,7 @@ async fn queued_event_is_not_sent_after_the_role_was_narrowed() {
 async fn large_calls_hold_no_turn_while_they_wait_for_a_lock_or_a_decision() {
     let (Fixture { database, alice, bob, .. }, turns) = start().await;
     alice.require("w1", "delete_workspace").await;
-    let mut held = turns.hold(&[Write]).await;
+    let mut held = turns.hold(&[LargeRequests]).await;
     // Only one turn is left for the calls.
     held.pop();
 
@@ -171,7 +169,7 @@ async fn large_calls_hold_no_turn_while_they_wait_for_a_lock_or_a_decision() {
     let large = large_request("w2", "delete_workspace", LARGE_BYTES);
     let other_tenant = async {
         database.until_a_lock_is_waited_for().await;
-        assert_eq!(turns.queue(Write).free_turns(), 1);
+        assert_eq!(turns.queue(LargeRequests).available(), 1);
         session.batch_execute("ROLLBACK").await.unwrap();
 
         eventually("the call waits", async || bob.listed().await.len() == 2).await;
@@ -192,18 +190,18 @@ async fn unread_responses_and_streams_hold_no_turn() {
     }
 
     // The streams have filled the connection's window, so the list cannot be sent.
-    let held = turns.hold(&[Read]).await;
+    let held = turns.hold(&[Reads]).await;
     turns.until_waiting(0).await;
     let mut list = pin!(alice.listed());
     turns.assert_waits("the list", &mut list).await;
     drop(held);
-    turns.hold(&CLASSES).await;
+    turns.hold(&TURN_LIMITS).await;
 }
 
 #[tokio::test]
 async fn queued_call_loses_a_removed_credential() {
     let (Fixture { server, alice, .. }, turns) = start().await;
-    let held = turns.hold(&[Read]).await;
+    let held = turns.hold(&[Reads]).await;
 
     let mut list = pin!(alice.list(ListApprovalsRequest::default()));
     turns.assert_waits("the list", &mut list).await;

@@ -3,7 +3,7 @@
 
 use std::{fmt::Debug, pin::pin, sync::Arc};
 
-use approval_engine::turns::{Class, Turn, TurnQueue, Turns};
+use approval_limits::{Limit, Permit, Share};
 use approval_service::rpc::ApprovalService;
 
 use crate::{
@@ -17,8 +17,14 @@ mod queued_reads;
 mod starts;
 mod timeouts;
 
-const CLASSES: [Class; 5] =
-    [Class::Read, Class::Write, Class::Start, Class::Stream, Class::Emergency];
+const TURN_LIMITS: [Limit; 6] = [
+    Limit::Reads,
+    Limit::LargeRequests,
+    Limit::StreamStarts,
+    Limit::LargeEvents,
+    Limit::Pages,
+    Limit::StopPages,
+];
 
 /// A server with an inbox, on which Alice and Bob have every role.
 async fn start() -> (Fixture, AliceTurns) {
@@ -37,17 +43,17 @@ async fn start() -> (Fixture, AliceTurns) {
 struct AliceTurns(Arc<ApprovalService>);
 
 impl AliceTurns {
-    fn queue(&self, class: Class) -> TurnQueue {
-        self.0.turns().queue(&principal("alice"), class)
+    fn queue(&self, limit: Limit) -> Share {
+        self.0.limiter().share(limit, principal("alice"))
     }
 
-    /// Takes all turns of some classes. Fails if one of them is never given back.
-    async fn hold(&self, classes: &[Class]) -> Vec<Turn> {
+    /// Takes all turns of some limits. Fails if one of them is never given back.
+    async fn hold(&self, limits: &[Limit]) -> Vec<Permit> {
         let mut held = Vec::new();
-        for &class in classes {
-            let queue = self.queue(class);
-            let share = Turns::default().queue(&principal("alice"), class).free_turns();
-            eventually("the whole share is back", async || queue.free_turns() == share).await;
+        for &limit in limits {
+            let queue = self.queue(limit);
+            let share = limit.size(self.0.limiter().capacity()).share;
+            eventually("the whole share is back", async || queue.available() == share).await;
             for _ in 0..share {
                 held.push(queue.turn().await);
             }
@@ -57,7 +63,7 @@ impl AliceTurns {
 
     async fn until_waiting(&self, count: usize) {
         let what = format!("{count} calls wait for a turn");
-        eventually(&what, async || self.0.turns().waiting() == count).await;
+        eventually(&what, async || self.0.limiter().waiting() == count).await;
     }
 
     /// Runs a call until it waits for a turn.
@@ -69,19 +75,20 @@ impl AliceTurns {
     }
 
     /// Lets the call that is waiting have one turn, and takes that turn back.
-    async fn lend(&self, class: Class, held: &mut Vec<Turn>) {
-        let queue = self.queue(class);
+    async fn lend(&self, limit: Limit, held: &mut Vec<Permit>) {
+        let queue = self.queue(limit);
         let (turn, ()) = tokio::join!(queue.turn(), async { drop(held.pop()) });
         held.push(turn);
     }
 
     /// Checks one row of the matrix. `call` makes the call as a subject, and panics unless it is
-    /// served. `class` is `None` if it needs no turn.
-    async fn check(&self, name: &str, class: Option<Class>, call: impl AsyncFn(&'static str)) {
-        let others: Vec<_> = CLASSES.into_iter().filter(|other| Some(*other) != class).collect();
+    /// served. `limit` is `None` if it needs no turn.
+    async fn check(&self, name: &str, limit: Option<Limit>, call: impl AsyncFn(&'static str)) {
+        let others: Vec<_> =
+            TURN_LIMITS.into_iter().filter(|other| Some(*other) != limit).collect();
         let _other_turns = self.hold(&others).await;
-        let Some(class) = class else { return call("alice").await };
-        let held = self.hold(&[class]).await;
+        let Some(limit) = limit else { return call("alice").await };
+        let held = self.hold(&[limit]).await;
 
         // The first call hangs up while it waits.
         self.assert_waits(name, call("alice")).await;
@@ -94,6 +101,6 @@ impl AliceTurns {
 
         drop(held);
         second.await;
-        self.hold(&[class]).await;
+        self.hold(&[limit]).await;
     }
 }

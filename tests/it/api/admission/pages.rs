@@ -3,11 +3,12 @@
 use std::{net::SocketAddr, pin::pin};
 
 use approval_client::proto::ApprovalState;
-use approval_engine::{
-    auth::permissions::Rpc,
-    turns::Class::{Emergency, Read},
+use approval_engine::auth::permissions::Rpc;
+use approval_inbox::signed_in_paths;
+use approval_limits::{
+    Limit::{Pages, StopPages},
+    MAX_PAGE_CONNECTIONS,
 };
-use approval_inbox::{MAX_CONNECTIONS, signed_in_paths};
 use futures_util::future::join_all;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ use tokio::{
     net::{TcpSocket, TcpStream},
 };
 
-use super::{AliceTurns, CLASSES, start};
+use super::{AliceTurns, TURN_LIMITS, start};
 use crate::{
     fixture::Fixture,
     harness::{SUBJECTS, request_with},
@@ -53,36 +54,36 @@ async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
     let form = format!("approval={id}+hash&decision=deny&change=revoke");
     let form = Some(form.as_str());
     let rows = [
-        ("/", None, Some(Read), 200),
-        ("/approvals/{id}", None, Some(Read), 200),
-        ("/approvals/{id}/receipt", None, Some(Read), 404),
-        ("/review", None, Some(Read), 303),
-        ("/history", None, Some(Read), 200),
-        ("/history.csv", None, Some(Read), 200),
-        ("/history.json", None, Some(Read), 200),
-        ("/history.xlsx", None, Some(Read), 200),
-        ("/insights", None, Some(Read), 200),
-        ("/passkeys", None, Some(Read), 404),
+        ("/", None, Some(Pages), 200),
+        ("/approvals/{id}", None, Some(Pages), 200),
+        ("/approvals/{id}/receipt", None, Some(Pages), 404),
+        ("/review", None, Some(Pages), 303),
+        ("/history", None, Some(Pages), 200),
+        ("/history.csv", None, Some(Pages), 200),
+        ("/history.json", None, Some(Pages), 200),
+        ("/history.xlsx", None, Some(Pages), 200),
+        ("/insights", None, Some(Pages), 200),
+        ("/passkeys", None, Some(Pages), 404),
         ("/changes", None, None, 200),
-        ("/decide", form, Some(Read), 409),
-        ("/change", form, Some(Read), 409),
-        ("/challenge/decide", form, Some(Emergency), 400),
-        ("/challenge/{form}", form, Some(Emergency), 404),
-        ("/stop", None, Some(Emergency), 200),
-        ("/stop/check", None, Some(Emergency), 200),
-        ("/stop", form, Some(Emergency), 409),
-        ("/stopped", None, Some(Emergency), 404),
-        ("/stop/runs", None, Some(Read), 404),
-        ("/stops", None, Some(Emergency), 200),
-        ("/resume", None, Some(Emergency), 404),
-        ("/resume", form, Some(Emergency), 404),
+        ("/decide", form, Some(Pages), 409),
+        ("/change", form, Some(Pages), 409),
+        ("/challenge/decide", form, Some(StopPages), 400),
+        ("/challenge/{form}", form, Some(StopPages), 404),
+        ("/stop", None, Some(StopPages), 200),
+        ("/stop/check", None, Some(StopPages), 200),
+        ("/stop", form, Some(StopPages), 409),
+        ("/stopped", None, Some(StopPages), 404),
+        ("/stop/runs", None, Some(Pages), 404),
+        ("/stops", None, Some(StopPages), 200),
+        ("/resume", None, Some(StopPages), 404),
+        ("/resume", form, Some(StopPages), 404),
     ];
     assert_eq!(signed_in_paths(), rows.map(|(path, ..)| path), "every route needs a row");
 
-    for (path, form, class, status) in rows {
+    for (path, form, limit, status) in rows {
         let path = path.replace("{id}", &id).replace("{form}", "change");
         turns
-            .check(&path, class, async |subject| {
+            .check(&path, limit, async |subject| {
                 assert_eq!(site.status(subject, &path, form).await.as_u16(), status, "{path}");
             })
             .await;
@@ -97,7 +98,7 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
     let denied = backend.require("w1", "delete_workspace").await.approval.unwrap();
     let revoked = bob.approve(&backend.require_pending_id("w2", "delete_workspace").await).await;
 
-    let held = turns.hold(&[Read]).await;
+    let held = turns.hold(&[Pages]).await;
     let mut flood = Vec::new();
     for _ in 0..32 {
         flood.push(send_head(site.address, "GET /", "cookie: __Host-session=alice\r\n").await);
@@ -107,7 +108,7 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
     assert_eq!(site.status("bob", "/", None).await, StatusCode::OK);
     assert_eq!(site.status("alice", "/stop/check", None).await, StatusCode::OK);
 
-    let _stop_turns = turns.hold(&[Emergency]).await;
+    let _stop_turns = turns.hold(&[StopPages]).await;
     for (path, fields) in [
         ("/decide", format!("decision=deny&approval={}+{}", denied.id, denied.request_hash)),
         ("/change", format!("change=revoke&approval={}+{}", revoked.id, revoked.request_hash)),
@@ -153,7 +154,7 @@ async fn person_runs_two_group_forms_at_a_time_and_can_still_deny_one_request() 
     let denials = "SELECT count(*) FROM approval_authority.denials WHERE namespace = 'default'";
 
     // The first two forms commit, and then wait for a turn to build their pages.
-    let held = turns.hold(&[Read]).await;
+    let held = turns.hold(&[Pages]).await;
     let flood = join_all(groups.iter().map(|form| site.status("alice", "/decide", Some(form))));
     let meanwhile = async {
         turns.until_waiting(2).await;
@@ -198,7 +199,7 @@ async fn form_reads_the_banner_and_refused_approvals_only_in_its_turn() {
     let turns = AliceTurns(server.service().await);
     let site = Site { address: server.inbox_address.unwrap(), ..Site::of(&fixture).await };
 
-    let held = turns.hold(&[Read]).await;
+    let held = turns.hold(&[Pages]).await;
     for (path, fields) in [
         ("/stop", "workspace=stopped-first".to_owned()),
         ("/stop", "workspace=stopped-second".to_owned()),
@@ -232,7 +233,7 @@ async fn queued_page_is_not_served_after_a_logout() {
     for (path, form, status) in [("/", None, 200), ("/decide", Some(without_reason.as_str()), 303)]
     {
         let site = Site::of(&fixture).await;
-        let held = turns.hold(&[Read]).await;
+        let held = turns.hold(&[Pages]).await;
         let mut page = pin!(site.send("alice", path, form));
         turns.assert_waits(path, &mut page).await;
 
@@ -279,13 +280,13 @@ async fn statistics_searches_and_exports_take_a_turn_for_each_chunk() {
     for path in ["/insights", "/history?words=nothing", "/history.csv"] {
         // On a starved machine, the first chunk can use up the page's time.
         eventually(&format!("{path} takes a second turn"), async || {
-            let mut held = turns.hold(&[Read]).await;
+            let mut held = turns.hold(&[Pages]).await;
             let mut page = pin!(async { site.send("alice", path, None).await.bytes().await });
             turns.assert_waits(path, &mut page).await;
 
             // The page gets this turn, and the test is next in the queue.
             held.pop();
-            held.push(turns.queue(Read).turn().await);
+            held.push(turns.queue(Pages).turn().await);
             tokio::select! {
                 _ = page => false,
                 () = turns.until_waiting(1) => true,
@@ -306,7 +307,7 @@ async fn body_that_never_ends_holds_no_turn_and_times_out() {
     let line = format!("POST {}", Rpc::ListApprovals.path());
     let mut call = send_head(fixture.server.address, &line, headers).await;
 
-    let _held = turns.hold(&CLASSES).await;
+    let _held = turns.hold(&TURN_LIMITS).await;
     assert!(form.try_read(&mut [0]).is_err() && call.try_read(&mut [0]).is_err(), "too early");
     tokio::select! {
         () = turns.until_waiting(1) => panic!("an incomplete request waits for a turn"),
@@ -324,7 +325,7 @@ async fn anonymous_connections_do_not_close_an_open_page() {
     let mut stream = site.send("alice", "/changes", None).await;
 
     let mut flood = Vec::new();
-    for _ in 0..MAX_CONNECTIONS + 200 {
+    for _ in 0..MAX_PAGE_CONNECTIONS + 200 {
         let mut connection = send_head(site.address, "GET /nothing", "").await;
         assert_eq!(read_status(&mut connection).await, "404");
         flood.push(connection);
@@ -356,7 +357,7 @@ async fn unread_pages_hold_no_turn_and_at_most_32_mib() {
         assert_eq!(read_status(&mut connection).await, "200", "{page_bytes} bytes");
         unread.push(connection);
     }
-    turns.hold(&CLASSES).await;
+    turns.hold(&TURN_LIMITS).await;
 
     let mut complete = 0;
     for mut connection in unread {

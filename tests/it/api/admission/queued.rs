@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use approval_client::proto::Outcome;
-use approval_engine::turns::Class::Write;
+use approval_limits::Limit::LargeRequests;
 use approval_service::proto::envoy::{
     AttributeContext, CheckRequest, HttpRequest, Request, check_response::HttpResponse,
 };
@@ -46,10 +46,10 @@ async fn queued_call_loses_its_exemption_after_a_move() {
         [("team", Ok(Outcome::NotRequired)), ("other", Err("ROLE_MISSING".to_owned()))]
     {
         admin.put_workspace("w1", "team").await.unwrap();
-        let mut held = turns.hold(&[Write]).await;
+        let mut held = turns.hold(&[LargeRequests]).await;
         let mut call = pin!(alice.ask(large_request("w1", "unlisted", 10_000)));
         turns.assert_waits("parsing", &mut call).await;
-        turns.lend(Write, &mut held).await;
+        turns.lend(LargeRequests, &mut held).await;
         turns.assert_waits("the policy", &mut call).await;
 
         admin.put_workspace("w1", parent).await.unwrap();
@@ -78,17 +78,17 @@ async fn observed_request_obeys_a_stop_that_began_while_it_queued() {
 
     // The check waits only 300 ms for its second turn, which a busy machine can miss.
     eventually("a stop begins while the check queues", async || {
-        let mut held = turns.hold(&[Write]).await;
+        let mut held = turns.hold(&[LargeRequests]).await;
         let mut check = pin!(alice.authorization.check(large_check()));
         turns.assert_waits("parsing", &mut check).await;
-        turns.lend(Write, &mut held).await;
+        turns.lend(LargeRequests, &mut held).await;
         tokio::select! {
             _ = &mut check => return false,
             () = turns.until_waiting(1) => {}
         }
 
         let stop = bob.stop("", "").await.unwrap();
-        let is_queued = turns.0.turns().waiting() == 1;
+        let is_queued = turns.0.limiter().waiting() == 1;
         drop(held);
         let response = check.await.unwrap().into_inner().http_response;
         if is_queued {

@@ -1,7 +1,7 @@
 //! Reads that wait for a turn leave room for the principal's other calls.
 
 use approval_client::proto::ListApprovalsRequest;
-use approval_engine::turns::{Class, Turn};
+use approval_limits::{Limit, Permit};
 use approval_service::transport::limits::Limits;
 use tokio::task::JoinSet;
 use tonic::Code;
@@ -17,14 +17,14 @@ use crate::{
 };
 
 /// Alice, who is also a requester, can have 16 calls, or half of those that others leave free.
-async fn start() -> (Fixture, AliceTurns, Vec<Turn>) {
+async fn start() -> (Fixture, AliceTurns, Vec<Permit>) {
     let everywhere = "namespaces = ['*']\nworkspaces = ['*']";
     let policy = policy_text() + &binding("requester", "alice", everywhere);
     let limits = Limits { calls: 32, calls_per_principal: 16, ..LIMITS };
     let fixture = Fixture::start_with(|server| server.policy(&policy).limits(limits)).await;
 
     let turns = AliceTurns(fixture.server.service().await);
-    let held = turns.hold(&[Class::Read]).await;
+    let held = turns.hold(&[Limit::Reads]).await;
     (fixture, turns, held)
 }
 
@@ -89,7 +89,7 @@ async fn finished_reads_give_their_places_back() {
     drop(held);
     reads.join_all().await;
 
-    let held = turns.hold(&[Class::Read]).await;
+    let held = turns.hold(&[Limit::Reads]).await;
     let reads = queue_reads(&alice, &turns, 8).await;
     drop(held);
 
@@ -115,7 +115,7 @@ async fn waiting_calls_fill_only_three_quarters_together_with_reads() {
     // If this call waited, the reads would time out long before it returns.
     fixture.alice.require_pending(with_wait(60, request("w1", "delete_workspace"))).await;
 
-    assert_eq!(turns.0.turns().waiting(), 8);
+    assert_eq!(turns.0.limiter().waiting(), 8);
 }
 
 #[tokio::test]

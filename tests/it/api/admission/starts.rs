@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_client::proto::{GetPolicyRequest, WatchStart, watch_approvals_response::Message};
-use approval_engine::turns::Class::{Read, Start};
+use approval_limits::Limit::{Reads, StreamStarts};
 use approval_service::transport::limits::Limits;
 use futures_util::{
     FutureExt,
@@ -36,7 +36,7 @@ async fn open_streams_hold_no_turn() {
     let starts = (0..10).map(|_| alice.watch(watch::from(WatchStart::Pending)));
     let _unread = try_join_all(starts).await.unwrap();
 
-    assert_eq!(turns.queue(Start).free_turns(), 2);
+    assert_eq!(turns.queue(StreamStarts).available(), 2);
 }
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn queued_starts_leave_room_for_lists_and_live_events() {
         Fixture::start_with(|server| server.limits(limits)).await;
     let turns = AliceTurns(server.service().await);
     let mut live = alice.watch(Default::default()).await.unwrap();
-    let held = turns.hold(&[Start]).await;
+    let held = turns.hold(&[StreamStarts]).await;
 
     let starts = try_join_all((0..50).map(|_| alice.watch(Default::default())));
     let meanwhile = async {
@@ -97,7 +97,7 @@ async fn start_that_is_cancelled_in_the_queue_reads_nothing() {
     let server = ServerBuilder::new(&relay.url).start().await;
     let alice = server.caller("alice").await;
     let turns = AliceTurns(server.service().await);
-    let held = turns.hold(&[Start]).await;
+    let held = turns.hold(&[StreamStarts]).await;
 
     tokio::select! {
         _ = join_all((0..50).map(|_| alice.watch(watch::from(WatchStart::Pending)))) => {
@@ -118,18 +118,18 @@ async fn cancelled_start_keeps_its_turn_until_its_read_has_ended() {
     let lock = HeldLock::on_table(&database, "workspaces").await;
     let mut request = watch::from(WatchStart::Pending);
     request.workspace_ids = vec!["w1".to_owned()];
-    let queue = turns.queue(Start);
+    let queue = turns.queue(StreamStarts);
 
     tokio::select! {
         _ = alice.watch(request) => panic!("the start read no workspace"),
-        () = eventually("the start has begun", async || queue.free_turns() == 1) => {}
+        () = eventually("the start has begun", async || queue.available() == 1) => {}
     }
     // The server has seen the cancellation once it answers a later call on the same connection.
     alice.approvals.clone().get_policy(GetPolicyRequest::default()).await.unwrap();
-    assert_eq!(queue.free_turns(), 1);
+    assert_eq!(queue.available(), 1);
 
     lock.release().await;
-    turns.hold(&[Start]).await;
+    turns.hold(&[StreamStarts]).await;
 }
 
 #[tokio::test]
@@ -138,11 +138,11 @@ async fn later_pages_of_a_snapshot_wait_for_a_turn() {
     for number in 0..PENDING_REQUESTS {
         backend.require_pending_id(&format!("w{number}"), "delete_workspace").await;
     }
-    let mut held = turns.hold(&[Start]).await;
+    let mut held = turns.hold(&[StreamStarts]).await;
     let mut starting = pin!(alice.watch(watch::from(WatchStart::Pending)));
     turns.assert_waits("the start", &mut starting).await;
 
-    turns.lend(Start, &mut held).await;
+    turns.lend(StreamStarts, &mut held).await;
     let mut stream = starting.await.unwrap();
     watch::next(&mut stream).await;
     turns.until_waiting(1).await;
@@ -158,7 +158,7 @@ async fn later_pages_of_a_snapshot_wait_for_a_turn() {
 #[ignore = "slow"]
 async fn start_that_queues_too_long_fails_as_a_read_does() {
     let (Fixture { alice, .. }, turns) = start().await;
-    let _held = turns.hold(&[Start, Read]).await;
+    let _held = turns.hold(&[StreamStarts, Reads]).await;
 
     let (started, listed) =
         tokio::join!(alice.watch(Default::default()), alice.list(Default::default()));

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use approval_engine::{auth::permissions::Rpc, turns::Class::Read};
+use approval_engine::auth::permissions::Rpc;
+use approval_limits::Limit::Reads;
 use tonic::{Code, Status};
 
 use super::{AliceTurns, start};
@@ -29,7 +30,7 @@ async fn get_policy_within(address: SocketAddr, milliseconds: &str) -> String {
 #[tokio::test]
 async fn call_behind_its_principals_reads_gets_too_many_calls() {
     let (Fixture { server, .. }, turns) = start().await;
-    let _held = turns.hold(&[Read]).await;
+    let _held = turns.hold(&[Reads]).await;
 
     // On a busy machine, the server's poll can be late.
     eventually("the caller is blamed", async || {
@@ -44,7 +45,7 @@ async fn queued_call_gets_store_unavailable_once_the_database_stalls() {
     let relay = Relay::to_database(&database.url).await;
     let server = ServerBuilder::new(&relay.url).start().await;
     let turns = AliceTurns(server.service().await);
-    let _held = turns.hold(&[Read]).await;
+    let _held = turns.hold(&[Reads]).await;
     eventually("the poll succeeds", async || turns.0.stops().is_poll_succeeding()).await;
 
     relay.swallow();

@@ -50,7 +50,7 @@ async fn stop_in_progress_does_not_delay_the_same_principals_stop_of_another_ten
     let acme = Namespace::parse("acme").unwrap();
     let globex = Namespace::parse("globex").unwrap();
 
-    let _in_progress = store.stop_permits(&platform, &acme).await.unwrap();
+    let _in_progress = store.stop_permits(&platform, &acme).await;
 
     assert!(store.stop_permits(&platform, &globex).now_or_never().is_some());
 }

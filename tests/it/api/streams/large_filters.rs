@@ -1,7 +1,7 @@
 //! A filter stays in memory for as long as its stream, so large ones count.
 
 use approval_client::proto::{EventType, WatchApprovalsRequest};
-use approval_engine::turns::Class;
+use approval_limits::Limit;
 use approval_service::transport::limits::Limits;
 use tonic::Code;
 
@@ -82,19 +82,19 @@ async fn closed_stream_frees_the_memory_of_its_filter() {
 async fn filter_counts_while_its_start_queues() {
     let Fixture { server, viewer, .. } = start().await;
     let service = server.service().await;
-    let queue = service.turns().queue(&principal("viewer"), Class::Start);
+    let queue = service.limiter().share(Limit::StreamStarts, principal("viewer"));
     let _held = [queue.turn().await, queue.turn().await];
     for waiting in 1..=FITTING_FILTERS {
         let viewer = viewer.clone();
         tokio::spawn(async move { viewer.watch(large_filter()).await });
-        eventually("the start queues", async || service.turns().waiting() == waiting).await;
+        eventually("the start queues", async || service.limiter().waiting() == waiting).await;
     }
 
     let result = viewer.watch(large_filter()).await;
 
     assert_error(result, Code::ResourceExhausted, "TOO_MANY_CALLS");
     // A refusal for waiting too long would have come after those of the earlier starts.
-    assert_eq!(service.turns().waiting(), FITTING_FILTERS);
+    assert_eq!(service.limiter().waiting(), FITTING_FILTERS);
 }
 
 #[tokio::test]

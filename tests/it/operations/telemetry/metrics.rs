@@ -118,8 +118,10 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
     }
 
     let page = numbers(admin).await;
-    let refused = ["principal", "server"]
-        .map(|whose| page[&format!("approval_authority_refused_calls_total{{limit=\"{whose}\"}}")]);
+    let refused = ["principal", "server"].map(|whose| {
+        let labels = format!("limit=\"{whose}\",limit_name=\"streams\"");
+        page[&format!("approval_authority_refused_calls_total{{{labels}}}")]
+    });
     assert_eq!(refused, [2.0, 1.0]);
 }
 

@@ -17,7 +17,7 @@ use approval_core::{
         Operation, Proxied,
         people::{Actor, People},
         stop::Stop,
-        stop_limit::check_sweep_backlog,
+        stop_limit::has_sweep_backlog,
     },
     error::Error,
 };
@@ -129,8 +129,8 @@ impl Stops {
         }
     }
 
-    /// Applies [`check_sweep_backlog`] to the cached stops.
-    pub fn check_sweep_backlog(&self, stop: &Stop) -> Result<(), Error> {
+    /// Applies [`has_sweep_backlog`] to the cached stops.
+    pub fn has_sweep_backlog(&self, stop: &Stop) -> bool {
         let cache = self.cache.borrow();
         let contains_stop = |stops: &StopsByNamespace| {
             stops.of(&stop.namespace).iter().any(|cached| cached.id == stop.id)
@@ -138,9 +138,9 @@ impl Stops {
 
         // A swept stop leaves the cache when it is resumed. An unknown stop may be a new one.
         if contains_stop(&cache.active) && !contains_stop(&cache.unswept) {
-            return Ok(());
+            return false;
         }
-        check_sweep_backlog(stop, cache.unswept.of(&stop.namespace).iter().map(Arc::as_ref))
+        has_sweep_backlog(stop, cache.unswept.of(&stop.namespace).iter().map(Arc::as_ref))
     }
 
     /// The active stops. Drop them before you wait, or the next change has to copy them.

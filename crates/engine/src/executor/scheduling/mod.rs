@@ -23,9 +23,9 @@ use std::{
 
 use approval_api::names::Principal;
 use approval_core::approval::ApprovalKey;
+use approval_limits::MAX_SMALL_BYTES;
 
 use super::job::Job;
-use crate::turns::MAX_SMALL_BYTES;
 
 /// Eight of the largest contexts.
 const MAX_LARGE_BYTES_PER_REQUESTER: usize = 512 * 1024;

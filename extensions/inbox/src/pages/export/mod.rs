@@ -6,7 +6,11 @@ use std::{collections::VecDeque, io, sync::Arc};
 use approval_api::{names::Namespace, proto::ListApprovalsResponse};
 use approval_core::error::Error;
 use approval_service::{
-    extension::{BudgetUses, Cursor, TurnQueue, auth::Caller},
+    extension::{
+        BudgetUses, Cursor,
+        auth::Caller,
+        limits::{Limit, Permit, Share},
+    },
     proto::links::link,
     rpc::read::list_response,
 };
@@ -19,7 +23,6 @@ use axum::{
     routing::{MethodRouter, get},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use self::encoder::Encoder;
@@ -39,7 +42,7 @@ mod workbook;
 struct Export {
     inbox: Arc<Inbox>,
     caller: Caller,
-    turns: TurnQueue,
+    turns: Share,
     /// The request's headers, with the session cookie.
     headers: HeaderMap,
     namespace: Namespace,
@@ -48,7 +51,7 @@ struct Export {
     encoder: Encoder,
     /// The fields of the list apart from its rows.
     rest: ListApprovalsResponse,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 pub(crate) fn route(format: Format) -> MethodRouter<Arc<Inbox>> {
@@ -80,9 +83,10 @@ async fn download(
         Err(invalid) => return Ok(history::form_with_problem(&user, &query, invalid)),
     };
 
-    let exports = inbox.admission.exports.of(user.caller.principal());
-    let permit = exports.try_acquire_owned().map_err(|_| {
-        let text = "Wait until one of your downloads has finished.";
+    let exports = inbox.service.limiter().share(Limit::Exports, user.caller.principal());
+    let permit = exports.try_acquire().map_err(|refusal| {
+        refusal.report(Some(user.caller.principal()));
+        let text = "Wait until one of your downloads has finished (limit: exports).";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
     })?;
     let (encoder, mut first) = Encoder::start(format).map_err(|error| user.problem(&error))?;

@@ -170,7 +170,7 @@ pub(crate) struct FullRequest {
 impl FullRequest {
     /// Lays out the request for its page. `rejected` has the requests that the page's notices
     /// quote. This is slow for a large context, so call it only with a permit of
-    /// [`Admission::layouts`](crate::admission::Admission::layouts).
+    /// `Limit::Layouts`.
     pub(crate) fn lay_out(self, rejected: &[ApprovalView]) -> (Card, OperationDetails) {
         let operation = &self.approval.request.operation;
         let rule = self.policy.display_rule(operation);
