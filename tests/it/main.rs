@@ -26,8 +26,8 @@ use support::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy, slack,
     },
-    poll, port, processes, program, raw_http, replication, requests, result_cases, rng, samples,
-    server, service, site, snapshot, stream_check, tool, tree, watch,
+    poll, port, processes, program, raw_http, refusals, replication, requests, result_cases, rng,
+    samples, server, service, site, snapshot, stream_check, tool, tree, watch,
 };
 
 #[allow(dead_code)] // its main()

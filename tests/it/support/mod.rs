@@ -21,6 +21,7 @@ pub mod port;
 pub mod processes;
 pub mod program;
 pub mod raw_http;
+pub mod refusals;
 pub mod replication;
 pub mod requests;
 pub mod result_cases;

@@ -26,9 +26,9 @@ const HUGE_BYTES: usize = 40_000;
 
 /// An empty request of any method, with an unknown field.
 #[derive(Clone, prost::Message)]
-struct Padded {
+pub(super) struct Padded {
     #[prost(string, tag = "10000")]
-    padding: String,
+    pub(super) padding: String,
 }
 
 /// Panics unless the call reaches its handler, which may refuse the empty request.

@@ -4,16 +4,21 @@
 use std::{fmt::Debug, pin::pin, sync::Arc};
 
 use approval_limits::{Limit, Permit, Share};
-use approval_service::rpc::ApprovalService;
+use approval_service::{rpc::ApprovalService, transport::limits::Limits};
 
 use crate::{
-    fixture::Fixture, harness::binding, poll::eventually, server::policy_text, service::principal,
+    fixture::Fixture,
+    harness::binding,
+    poll::eventually,
+    server::{LIMITS, policy_text},
+    service::principal,
 };
 
 mod calls;
 mod pages;
 mod queued;
 mod queued_reads;
+mod refusals;
 mod starts;
 mod timeouts;
 
@@ -28,6 +33,10 @@ const TURN_LIMITS: [Limit; 6] = [
 
 /// A server with an inbox, on which Alice and Bob have every role.
 async fn start() -> (Fixture, AliceTurns) {
+    start_with(LIMITS).await
+}
+
+async fn start_with(limits: Limits) -> (Fixture, AliceTurns) {
     let mut policy = policy_text();
     for subject in ["alice", "bob"] {
         for role in ["requester", "admin"] {
@@ -35,7 +44,7 @@ async fn start() -> (Fixture, AliceTurns) {
         }
     }
 
-    let fixture = Fixture::start_with(|server| server.policy(&policy).inbox()).await;
+    let fixture = Fixture::start_with(|server| server.policy(&policy).limits(limits).inbox()).await;
     let turns = AliceTurns(fixture.server.service().await);
     (fixture, turns)
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use approval_limits::Limit;
 use tonic::{Code, Status};
 
 use super::{StoredStops, stop_another_namespace, stop_with_reason};
@@ -11,6 +12,7 @@ use crate::{
     harness::{Caller, assert_error, binding, request},
     poll::eventually,
     program::Person,
+    refusals::{assert_refusal_is_named, message_of},
     server::{ServerBuilder, policy_text},
 };
 
@@ -156,6 +158,10 @@ async fn loop_of_stops_and_resumes_cannot_outrun_the_sweeps() {
     })
     .await;
     assert_error(lead.resume(&stop_id).await, Code::ResourceExhausted, "TOO_MANY_CALLS");
+    assert_refusal_is_named(Limit::ResumedStops, Some(LEAD), async || {
+        message_of(Limit::ResumedStops, &lead.resume(&stop_id).await.unwrap_err())
+    })
+    .await;
 
     session.batch_execute("ROLLBACK").await.unwrap();
     eventually("the sweeps have caught up", async || lead.resume(&stop_id).await.is_ok()).await;
