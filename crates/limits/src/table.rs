@@ -35,6 +35,11 @@ impl Capacity {
     pub fn own_calls(&self) -> usize {
         self.calls_per_principal.min(self.calls.div_ceil(2))
     }
+
+    /// With a distant database, this caps the reads of a platform that has one principal.
+    fn own_reads(&self) -> usize {
+        (self.pool_size / 4).max(2)
+    }
 }
 
 /// What happens to work that finds no free permit.
@@ -112,7 +117,7 @@ limits! { |server|
     FilterMemory "filter_memory": Refuse, server.memory / 4, UNLIMITED;
 
     /// A call that reads holds this turn until its response is ready.
-    Reads "reads": QueueThenRefuse, 2, UNLIMITED;
+    Reads "reads": QueueThenRefuse, server.own_reads(), UNLIMITED;
     /// A turn to parse and evaluate. A platform's one principal must be able to use every core.
     LargeRequests "large_requests": QueueThenRefuse, server.cores.max(2), UNLIMITED;
     /// A turn until a stream's first message, and for each further page of pending approvals.
@@ -138,7 +143,8 @@ limits! { |server|
     PageMemory "page_memory": Degrade, UNLIMITED, 32 * 1024 * 1024;
 
     /// Lists and streams leave four connections free, so that they cannot delay a decision.
-    ReadConnections "read_connections": Queue, 2, server.pool_size.saturating_sub(4).max(1);
+    ReadConnections "read_connections":
+        Queue, server.own_reads(), server.pool_size.saturating_sub(4).max(1);
     /// Streams that queue for those. After a restart, lists would time out behind thousands.
     CatchUps "catch_ups": Queue, 2, UNLIMITED;
     /// The share of `ReadConnections` for each reader that has no principal.
@@ -224,6 +230,21 @@ mod tests {
                 _ => WhenFull::Degrade,
             };
             assert_eq!(when_full, limit.when_full(), "{limit:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_share_of_api_reads_grows_with_the_pool() {
+        for (pool_size, reads) in [(1, 2), (8, 2), (11, 2), (12, 3), (32, 8)] {
+            let capacity = Capacity { pool_size, ..DOCUMENTED };
+
+            for &limit in Limit::ALL {
+                let expected = match limit {
+                    Limit::Reads | Limit::ReadConnections => reads,
+                    _ => limit.size(&DOCUMENTED).share,
+                };
+                assert_eq!(limit.size(&capacity).share, expected, "{limit:?}, pool of {pool_size}");
+            }
         }
     }
 
