@@ -8,6 +8,9 @@
 //! | `floods` | `inbox`, `request`, `stop`, `workspaces`, `plans`, `metrics` |
 //! | `unread`, `chat` | |
 //! | `platform` | `plain`, `locked`, `reconnect`, `envoy`, `distant`, `distant-large` |
+//!
+//! The servers inherit the environment, so `APPROVAL_AUTHORITY_DATABASE__POOL_SIZE=32` measures
+//! them with a pool of 32.
 
 #![allow(clippy::unwrap_used)]
 

@@ -9,7 +9,8 @@
 //! requests. `contexts` selects cycles with contexts of 60 KB.
 //! `proofs` selects the bytes that a cycle writes if each call is signed by itself.
 //!
-//! Without `BASELINE`, the argument `slack-app` compares a server with and without the Slack app.
+//! Without `BASELINE`, the argument `slack-app` compares a server with and without the Slack app,
+//! and `pools` one principal's reads with pools of 8 and 32, and the database 20 ms away.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -93,6 +94,9 @@ async fn main() {
     }
     if is_selected("slack-app") && !all_selected() {
         return slack_app::compare().await;
+    }
+    if is_selected("pools") && !all_selected() {
+        return reads::compare_pools().await;
     }
     if is_selected("sizing") {
         sizing::measure().await;
