@@ -11,15 +11,11 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::{
-    auth::{Caller, Scope, permissions::Rpc},
+    auth::{Caller, permissions::Rpc},
     feed::cursor::Cursor,
 };
 use approval_policy::Binding;
-use approval_store::{
-    Store,
-    approvals::listing::{BudgetUses, Filter, Page, Selection},
-    workspaces::is_below,
-};
+use approval_store::approvals::listing::{BudgetUses, Filter, Page, Selection};
 use prost::Message;
 use tonic::Request;
 use uuid::Uuid;
@@ -27,7 +23,6 @@ use uuid::Uuid;
 use super::{ApprovalService, reader::Reader};
 use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens, policy::describe_policy},
-    rpc::scope::selection,
     transport::auth_layer::{self, AuthenticatedCall},
 };
 
@@ -139,10 +134,9 @@ impl ApprovalService {
             budget_uses,
         } = search;
         let scope = caller.scope_for(Rpc::ListApprovals, namespace).ok_or(Error::RoleMissing)?;
-        let store = self.store.of(caller);
-        let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
         let filter = Filter {
-            workspaces: selected,
+            workspaces: Selection::of(&workspaces, include_descendants),
+            visible_roots: scope.roots().map(<[WorkspaceId]>::to_vec),
             states,
             category,
             actions,
@@ -152,7 +146,7 @@ impl ApprovalService {
             is_by_request_time,
             budget_uses,
         };
-        let found = store.approvals(namespace, &filter, before, size).await?;
+        let found = self.store.of(caller).approvals(namespace, &filter, before, size).await?;
         caller.check_again()?;
         Ok(found)
     }
@@ -278,29 +272,4 @@ pub struct ApprovalQuery {
     /// Whether to leave out the approvals that only ran in the period, as statistics do.
     pub is_by_request_time: bool,
     pub budget_uses: BudgetUses,
-}
-
-/// The requested workspaces that the caller may see.
-pub(super) async fn select(
-    store: &Store,
-    namespace: &Namespace,
-    scope: &Scope,
-    requested: &[WorkspaceId],
-    include_descendants: bool,
-) -> Result<Selection, Error> {
-    let roots = match scope {
-        Scope::Subtrees(roots) if !requested.is_empty() => roots,
-        Scope::Subtrees(_) => return Ok(selection(scope)),
-        Scope::All => return Ok(Selection::of(requested, include_descendants)),
-    };
-
-    let paths = store.paths(namespace, &[requested, roots].concat()).await?;
-    let visible = requested.iter().filter(|id| is_below(&paths, id, roots));
-    // Two subtrees are disjoint, or one contains the other.
-    Ok(if include_descendants {
-        let contained_roots = roots.iter().filter(|id| is_below(&paths, id, requested));
-        Selection::Below(visible.chain(contained_roots).cloned().collect())
-    } else {
-        Selection::These(visible.cloned().collect())
-    })
 }

@@ -13,9 +13,9 @@ use approval_core::{
 };
 use approval_display::stats::hints;
 use approval_engine::auth::{Caller, permissions::Rpc};
-use approval_store::approvals::stats::Counted;
+use approval_store::approvals::{listing::Selection, stats::Counted};
 
-use super::{ApprovalService, read::select};
+use super::ApprovalService;
 use crate::proto::{convert::timestamp, fields::FieldParser};
 
 /// Counting stops after this time, so that the response arrives well before the call's deadline.
@@ -54,9 +54,12 @@ impl ApprovalService {
         };
         let period = stats::period(period.since, period.until, now)
             .map_err(|why| Error::invalid("start_time", why.to_string()))?;
-        let selection = select(&store, namespace, &scope, workspaces, include_descendants).await?;
+        let selection = Selection::of(workspaces, include_descendants);
+        let roots = scope.roots();
         let counted = store
-            .stats(namespace, &selection, period, COUNT_TIMEOUT, || caller.call().next_turn())
+            .stats(namespace, &selection, roots, period, COUNT_TIMEOUT, || {
+                caller.call().next_turn()
+            })
             .await?;
         caller.check_again()?;
         Ok(response(counted))

@@ -91,7 +91,8 @@ async fn count_adds_up_all_chunks() {
     let namespace = Namespace::default_namespace();
     let period = Timestamp::now() - SignedDuration::from_hours(30 * 24)..Timestamp::now();
 
-    let counted = store.stats(&namespace, &Selection::All, period, Duration::MAX, || async {});
+    let counted =
+        store.stats(&namespace, &Selection::All, None, period, Duration::MAX, || async {});
     let total = counted.await.unwrap().stats.total;
 
     assert_eq!(total.count(Category::Approved), 3482);
@@ -109,7 +110,7 @@ async fn count_that_runs_out_of_time_says_where_it_begins() {
     let period = Timestamp::now() - SignedDuration::from_hours(30 * 24)..Timestamp::now();
 
     let counted = store
-        .stats(&namespace, &Selection::All, period, Duration::ZERO, || async {})
+        .stats(&namespace, &Selection::All, None, period, Duration::ZERO, || async {})
         .await
         .unwrap();
 

@@ -19,12 +19,16 @@ use crate::{
     client::read_limit::ReadLimit,
     log::{self, Log},
     subtrees::Subtrees,
+    workspaces::{self, is_below},
 };
 
 /// Selects approvals. An empty list selects all.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     pub workspaces: Selection,
+    /// The roots of the subtrees that the reader may see, which limit `workspaces`. `None` if the
+    /// reader may see everything.
+    pub visible_roots: Option<Vec<WorkspaceId>>,
     pub states: Vec<State>,
     /// Applies in addition to `states` and `budget_uses`, which determine the indexes to read.
     pub category: Option<Category>,
@@ -66,7 +70,7 @@ pub enum Selection {
 }
 
 impl Selection {
-    /// The selection of a caller who may see everything.
+    /// The selection that a request's filter asks for.
     pub fn of(asked: &[WorkspaceId], include_descendants: bool) -> Self {
         match (asked, include_descendants) {
             ([], _) => Self::All,
@@ -78,6 +82,31 @@ impl Selection {
     /// The workspaces that a stop covers.
     pub fn of_stop(stop: &Stop) -> Self {
         if stop.is_everywhere() { Self::All } else { Self::Below(vec![stop.workspace_id.clone()]) }
+    }
+
+    /// The part of the selection that is in the subtrees of `roots`, or all of it without roots.
+    /// Use the result only in the snapshot that it was read in, because workspaces can move.
+    pub(super) async fn within(
+        &self,
+        on: &Lease,
+        namespace: &Namespace,
+        roots: Option<&[WorkspaceId]>,
+    ) -> Result<Self, StoreError> {
+        let Some(roots) = roots else { return Ok(self.clone()) };
+        let requested = match self {
+            Self::All => return Ok(Self::Below(roots.to_vec())),
+            Self::These(requested) | Self::Below(requested) => requested.as_slice(),
+        };
+
+        let paths = workspaces::paths(on, namespace, &[requested, roots].concat()).await?;
+        let visible = requested.iter().filter(|id| is_below(&paths, id, roots));
+        if matches!(self, Self::These(_)) {
+            return Ok(Self::These(visible.cloned().collect()));
+        }
+
+        // Two subtrees are disjoint, or one contains the other.
+        let contained_roots = roots.iter().filter(|id| is_below(&paths, id, requested));
+        Ok(Self::Below(visible.chain(contained_roots).cloned().collect()))
     }
 }
 
@@ -224,8 +253,11 @@ impl PageScan<'_> {
     /// selected. Continues with a larger window until `wanted` are found, or the scan limit is
     /// reached.
     async fn find(&self, mut before: Uuid, wanted: usize) -> Result<ScanResult, StoreError> {
+        let roots = self.filter.visible_roots.as_deref();
+        let selection = self.filter.workspaces.within(self.on, self.namespace, roots).await?;
+
         let mut max_workspaces = INITIAL_SCANNED_WORKSPACES;
-        let mut source = self.source(max_workspaces).await?;
+        let mut source = self.source(&selection, max_workspaces).await?;
         let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
         let mut listed = Vec::new();
         let mut searched = 0;
@@ -234,7 +266,8 @@ impl PageScan<'_> {
 
         while searched < MAX_SCANNED_APPROVALS {
             let (mut window, next) = self.window(&source, before, size).await?;
-            in_other_workspaces += self.remove_other_workspaces(&source, &mut window).await?;
+            in_other_workspaces +=
+                self.remove_other_workspaces(&selection, &source, &mut window).await?;
             listed.extend(window.into_iter().filter(|one| self.matches(one, person.as_deref())));
 
             match next {
@@ -249,7 +282,7 @@ impl PageScan<'_> {
                 && max_workspaces < in_other_workspaces.min(MAX_SCANNED_WORKSPACES)
             {
                 max_workspaces = (4 * max_workspaces).min(MAX_SCANNED_WORKSPACES);
-                source = self.source(max_workspaces).await?;
+                source = self.source(&selection, max_workspaces).await?;
                 if source.workspaces().is_some() {
                     size = wanted.min(MAX_WINDOW_SIZE);
                 }
@@ -274,6 +307,7 @@ impl PageScan<'_> {
     /// Removes the approvals of workspaces that are not selected, and returns their number.
     async fn remove_other_workspaces(
         &self,
+        selection: &Selection,
         source: &ListSource,
         window: &mut Vec<ListedApproval>,
     ) -> Result<usize, StoreError> {
@@ -281,7 +315,7 @@ impl PageScan<'_> {
             Some(all) => all.iter().cloned().collect(),
             None => {
                 let ids = window.iter().map(|one| one.workspace.clone()).collect();
-                selected(self.on, self.namespace, &self.filter.workspaces, ids).await?
+                selected(self.on, self.namespace, selection, ids).await?
             }
         };
         let count = window.len();
@@ -336,9 +370,13 @@ impl PageScan<'_> {
     }
 
     /// The smallest source that has all selected approvals.
-    async fn source(&self, max_workspaces: usize) -> Result<ListSource, StoreError> {
-        let Filter { workspaces, states, .. } = self.filter;
-        let candidates = match workspaces {
+    async fn source(
+        &self,
+        selection: &Selection,
+        max_workspaces: usize,
+    ) -> Result<ListSource, StoreError> {
+        let states = &self.filter.states;
+        let candidates = match selection {
             Selection::All => None,
             Selection::These(these) => Some(these.clone()),
             Selection::Below(roots) => {

@@ -5,7 +5,7 @@
 //! of callers takes more than one connection from the gate.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     ops::Range,
     time::{Duration, Instant},
 };
@@ -13,7 +13,7 @@ use std::{
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::stats::{Stats, StatsRecord};
 use jiff::Timestamp;
-use tokio_postgres::Row;
+use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
 use super::{
@@ -21,7 +21,7 @@ use super::{
     newest::status,
 };
 use crate::{
-    Store, StoreError,
+    Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
 };
 
@@ -72,19 +72,20 @@ pub struct Counted {
 
 impl Store {
     /// Counts from the end of the period backwards, until its start or until `timeout` has passed.
-    /// Each request is counted once, in the state that it has when its chunk is read.
+    /// Each request is counted once, with the state and the place in the tree that it has when its
+    /// chunk is read. With `visible_roots`, only the `workspaces` in those subtrees count.
     pub async fn stats<Pause: Future<Output = ()>>(
         &self,
         namespace: &Namespace,
         workspaces: &Selection,
+        visible_roots: Option<&[WorkspaceId]>,
         period: Range<Timestamp>,
         timeout: Duration,
         between_chunks: impl Fn() -> Pause,
     ) -> Result<Counted, StoreError> {
         let store = self.with_limits(self.limits.for_stats());
         let started = Instant::now();
-        let name = namespace.as_str();
-        let limit = sql_limit(CHUNK_SIZE);
+        let query = ChunkQuery { namespace, workspaces, visible_roots };
         // An id has only the millisecond. `Stats` compares the exact times.
         let first = first_id(period.start.as_millisecond());
         let mut before = first_id(period.end.as_millisecond() + 1);
@@ -96,16 +97,10 @@ impl Store {
                 between_chunks().await;
             }
 
-            let lease = store.reading_connection().await?;
-            let rows = lease.rows(CHUNK, &[&name, &first, &before, &limit]).await?;
-            let rows = rows.iter().map(CountedRow::read).collect::<Result<Vec<_>, _>>()?;
-            let ids: BTreeSet<&str> = rows.iter().map(|row| row.workspace).collect();
-            let ids = ids.into_iter().map(WorkspaceId::parse).collect::<Result<_, _>>();
-            let ids =
-                selected(&lease, namespace, workspaces, ids.map_err(StoreError::corrupt)?).await?;
-            drop(lease);
+            let chunk = query.read(&store, first..before).await?;
+            let rows = chunk.rows.iter().map(CountedRow::read).collect::<Result<Vec<_>, _>>()?;
 
-            let visible: BTreeSet<&str> = ids.iter().map(WorkspaceId::as_str).collect();
+            let visible: BTreeSet<&str> = chunk.selected.iter().map(WorkspaceId::as_str).collect();
             let records = rows.iter().filter(|row| visible.contains(row.workspace));
             records.filter_map(|row| row.record).for_each(|record| stats.add(&record));
 
@@ -122,6 +117,59 @@ impl Store {
         let deleted_until = deleted_until.filter(|time| *time >= stats.period.start);
         Ok(Counted { stats, is_truncated, deleted_until })
     }
+}
+
+struct Chunk {
+    /// The rows of `CHUNK`, from all workspaces.
+    rows: Vec<Row>,
+    /// The workspaces whose rows count.
+    selected: HashSet<WorkspaceId>,
+}
+
+/// The arguments of [`Store::stats`] that apply to every chunk.
+struct ChunkQuery<'a> {
+    namespace: &'a Namespace,
+    workspaces: &'a Selection,
+    visible_roots: Option<&'a [WorkspaceId]>,
+}
+
+impl ChunkQuery<'_> {
+    /// The newest chunk in a range of ids. Its rows and the tree come from one snapshot, so that a
+    /// move cannot add the requests of another team.
+    async fn read(&self, store: &Store, ids: Range<Uuid>) -> Result<Chunk, StoreError> {
+        let needs_tree =
+            self.visible_roots.is_some() || matches!(self.workspaces, Selection::Below(_));
+        if !needs_tree {
+            let lease = store.reading_connection().await?;
+            return self.read_on(&lease, ids).await;
+        }
+
+        let tx = store.new_snapshot().await?;
+        let chunk = tx.begin_snapshot_with(self.read_on(&tx, ids)).await?;
+        tx.rollback().await?;
+        Ok(chunk)
+    }
+
+    async fn read_on(&self, on: &Lease, ids: Range<Uuid>) -> Result<Chunk, StoreError> {
+        let parameters: [&(dyn ToSql + Sync); 4] =
+            [&self.namespace.as_str(), &ids.start, &ids.end, &sql_limit(CHUNK_SIZE)];
+        let (selection, rows) = tokio::try_join!(
+            biased;
+            self.workspaces.within(on, self.namespace, self.visible_roots),
+            on.rows(CHUNK, &parameters),
+        )?;
+
+        let selected = selected(on, self.namespace, &selection, workspaces_of(&rows)?).await?;
+        Ok(Chunk { rows, selected })
+    }
+}
+
+fn workspaces_of(rows: &[Row]) -> Result<HashSet<WorkspaceId>, StoreError> {
+    let mut ids: BTreeSet<&str> = BTreeSet::new();
+    for row in rows {
+        ids.insert(Columns::of(row).get("workspace_id")?);
+    }
+    ids.into_iter().map(|id| WorkspaceId::parse(id).map_err(StoreError::corrupt)).collect()
 }
 
 /// A row of `CHUNK`.

@@ -15,6 +15,7 @@ use crate::{
 };
 
 mod batching;
+mod concurrent_reads;
 mod deleting;
 mod large_subtrees;
 mod mirroring;

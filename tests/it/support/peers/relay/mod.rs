@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub use self::{postgres::CommitAction, round_trips::Trace};
 use crate::harness::{TestServer, request};
 
+mod breakpoint;
 mod postgres;
 mod round_trips;
 

@@ -17,7 +17,7 @@ use tokio::{
 };
 use tokio_postgres::{Config, config::Host};
 
-use super::{Relay, Upstream, round_trips::Tracer};
+use super::{Relay, Upstream, breakpoint::Breakpoint, round_trips::Tracer};
 use crate::database::label;
 
 /// The length of a message's header. The first message of a session has no type (PostgreSQL
@@ -30,6 +30,7 @@ const QUERY: u8 = b'Q';
 const PARSE: u8 = b'P';
 const BIND: u8 = b'B';
 const UNLISTEN: &[u8] = b"Q\0\0\0\x0fUNLISTEN *\0";
+const BIND_COMPLETE: u8 = b'2';
 const ERROR_RESPONSE: u8 = b'E';
 const COMMAND_COMPLETE: u8 = b'C';
 const READY_FOR_QUERY: u8 = b'Z';
@@ -55,6 +56,7 @@ pub(super) struct Faults {
     statement_timeouts: AtomicUsize,
     sessions: Mutex<Vec<SessionLog>>,
     pub(super) tracer: Tracer,
+    pub(super) breakpoint: Breakpoint,
     response_bytes: AtomicUsize,
 }
 
@@ -63,6 +65,8 @@ pub(super) struct Faults {
 struct SessionLog {
     prepared: HashMap<String, String>,
     executed: Vec<String>,
+    /// The prepared statements that were sent, and that PostgreSQL has not started to answer.
+    unanswered: VecDeque<String>,
     /// Complete texts, because variants of a statement can share a label.
     parsed: HashSet<String>,
     reparsed: Vec<String>,
@@ -85,7 +89,11 @@ impl SessionLog {
                 self.record_parse(&text);
                 self.prepared.insert(name.into_owned(), label(&text).unwrap_or(&text).to_owned());
             }
-            (BIND, _portal, Some(name)) => self.executed.push(self.prepared[&*name].clone()),
+            (BIND, _portal, Some(name)) => {
+                let statement = &self.prepared[&*name];
+                self.executed.push(statement.clone());
+                self.unanswered.push_back(statement.clone());
+            }
             _ => {}
         }
         self.executed.get(executed_before)
@@ -108,6 +116,7 @@ impl Default for Faults {
             statement_timeouts: AtomicUsize::new(0),
             sessions: Mutex::default(),
             tracer: Tracer::default(),
+            breakpoint: Breakpoint::default(),
             response_bytes: AtomicUsize::new(0),
         }
     }
@@ -264,6 +273,10 @@ async fn server_to_client(
         faults.response_bytes.fetch_add(message.len(), Ordering::Relaxed);
         if message[0] == ERROR_RESPONSE && String::from_utf8_lossy(&message).contains("C57014\0") {
             faults.statement_timeouts.fetch_add(1, Ordering::Relaxed);
+        }
+        if message[0] == BIND_COMPLETE {
+            let answered = faults.sessions.lock()[session].unanswered.pop_front();
+            faults.breakpoint.hold_response(&answered.unwrap_or_default()).await;
         }
         if message[0] == READY_FOR_QUERY {
             faults.tracer.record_response(session).await;
