@@ -6,9 +6,17 @@ use approval_api::{names::Namespace, proto, selector::Selector};
 use approval_core::{approval::stop::Stop, error::Error};
 use approval_engine::auth::{Caller, ReadScope, permissions::Rpc};
 use approval_policy::{Binding, Role};
-use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection, stops::list::Reasons};
+use approval_store::{
+    Store, WRITE_OUTAGE,
+    approvals::listing::Selection,
+    stops::list::{Reasons, StopSearch},
+};
 
-use super::{ApprovalService, scope::selection, stop::visibility::StopVisibility};
+use super::{
+    ApprovalService,
+    scope::selection,
+    stop::visibility::{StopVisibility, subtree_roots},
+};
 use crate::proto::{convert, fields::FieldParser};
 
 /// `ListStops` has the others.
@@ -64,57 +72,56 @@ impl ApprovalService {
         caller: &Caller,
         namespace: &Namespace,
     ) -> Result<Vec<proto::Stop>, Error> {
-        let store = self.store.of(caller);
-        let mut views = Vec::new();
-        let mut after = None;
-        loop {
-            let page =
-                store.page_of_stops(namespace, after, STOPS_PER_READ, Reasons::Omitted).await?;
-            let limit = MAX_STOPS + 1 - views.len();
-            views.extend(view_stops(&store, caller, namespace, &page, limit).await?);
+        let reader = caller.scope_for(Rpc::ListStops, namespace);
+        let requester = caller.scope_for(Rpc::RequireApproval, namespace);
+        let roots = [subtree_roots(reader.as_ref()), subtree_roots(requester.as_ref())].concat();
 
-            if views.len() > MAX_STOPS || page.len() < STOPS_PER_READ {
-                return Ok(views);
+        let store = self.store.of(caller);
+        let search = StopSearch {
+            namespace,
+            roots: &roots,
+            after: None,
+            limit: MAX_STOPS + 1,
+            page_size: STOPS_PER_READ,
+            reasons: Reasons::Omitted,
+        };
+        let (found, paths) = store
+            .find_stops(search, |page, paths| {
+                let as_reader = StopVisibility::new(reader.as_ref(), paths);
+                let as_requester = StopVisibility::new(requester.as_ref(), paths);
+                page.retain(|stop| {
+                    as_reader.overlaps(stop) || refuses(stop, caller, &as_requester)
+                });
+            })
+            .await?;
+
+        // Only these stops are read with their reasons.
+        let ids: Vec<_> = found.iter().map(|stop| stop.id).collect();
+        let stops = store.stops_by_id(namespace, &ids).await?;
+        let as_requester = StopVisibility::new(requester.as_ref(), &paths);
+        let as_reader = StopVisibility::new(reader.as_ref(), &paths);
+        let as_reader = as_reader.with_unregistered(&store, namespace, &stops).await;
+
+        let mut views = Vec::new();
+        for stop in &stops {
+            // A refused call reveals the principal and the reason too, but not the alias.
+            if refuses(stop, caller, &as_requester) {
+                let view = as_reader.view(stop).unwrap_or_else(|| proto::Stop {
+                    stopped_by_alias: String::new(),
+                    ..convert::stop(stop)
+                });
+                views.push(proto::Stop { reason: stop.reason.to_string(), ..view });
+            } else {
+                views.extend(as_reader.view(stop));
             }
-            after = page.last().map(|stop| (stop.stop_time, stop.id));
         }
+        Ok(views)
     }
 }
 
-/// The first `limit` stops of a page that concern the caller. Only their reasons are read.
-async fn view_stops(
-    store: &Store,
-    caller: &Caller,
-    namespace: &Namespace,
-    page: &[Stop],
-    limit: usize,
-) -> Result<Vec<proto::Stop>, Error> {
-    let reader = caller.calling(Rpc::ListStops);
-    let requester = caller.calling(Rpc::RequireApproval);
-    let as_reader = StopVisibility::read(store, &reader, namespace, page).await?;
-    let as_requester = StopVisibility::read_overlaps(store, &requester, namespace, page).await?;
-
-    let actor = caller.actor();
-    let refuses_caller = |stop: &Stop| {
-        as_requester.overlaps(stop) && stop.applies_to(&actor, None, caller.policy().people())
-    };
-    let shown = page.iter().filter(|stop| as_reader.overlaps(stop) || refuses_caller(stop));
-    let ids: Vec<_> = shown.take(limit).map(|stop| stop.id).collect();
-
-    let mut views = Vec::new();
-    for stop in &store.stops_by_id(namespace, &ids).await? {
-        // A refused call reveals the principal and the reason too, but not the alias.
-        if refuses_caller(stop) {
-            let view = as_reader.view(stop).unwrap_or_else(|| proto::Stop {
-                stopped_by_alias: String::new(),
-                ..convert::stop(stop)
-            });
-            views.push(proto::Stop { reason: stop.reason.to_string(), ..view });
-        } else {
-            views.extend(as_reader.view(stop));
-        }
-    }
-    Ok(views)
+/// Whether a stop refuses some of the caller's own requests.
+fn refuses(stop: &Stop, caller: &Caller, as_requester: &StopVisibility) -> bool {
+    as_requester.overlaps(stop) && stop.applies_to(&caller.actor(), None, caller.policy().people())
 }
 
 fn role_binding(binding: &Binding) -> proto::RoleBinding {

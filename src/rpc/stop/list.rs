@@ -2,10 +2,10 @@
 
 use std::{mem, sync::Arc};
 
-use approval_api::{names::Namespace, proto};
+use approval_api::proto;
 use approval_core::error::Error;
 use approval_engine::auth::Caller;
-use approval_store::stops::list::Reasons;
+use approval_store::stops::list::{Reasons, StopSearch};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -39,42 +39,38 @@ impl ApprovalService {
             let after = fields.page_token(&token, &tokens, decode_position);
             Some((namespace?, size?.min(MAX_PAGE_SIZE), after?))
         })?;
-        caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let mut visible = self.visible_stops(&caller, &namespace, after, size + 1).await?;
+        let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+
+        // The search reads past hidden stops, because a page token that pointed at one would
+        // reveal it.
+        let store = self.store.of(&caller);
+        let search = StopSearch {
+            namespace: &namespace,
+            roots: scope.roots().unwrap_or_default(),
+            after,
+            limit: size + 1,
+            page_size: STOPS_PER_READ,
+            reasons: Reasons::Complete,
+        };
+        let (mut stops, paths) = store
+            .find_stops(search, |page, paths| {
+                let visibility = StopVisibility::new(Some(&scope), paths);
+                page.retain(|stop| visibility.overlaps(stop));
+            })
+            .await?;
+        let has_more = stops.len() > size;
+        stops.truncate(size);
+
+        let visibility = StopVisibility::new(Some(&scope), &paths);
+        let visibility = visibility.with_unregistered(&store, &namespace, &stops).await;
         caller.check_again()?;
-        let has_more = visible.len() > size;
-        visible.truncate(size);
-        let next_page_token = match visible.last() {
-            Some((last, _)) if has_more => tokens.encode(&encode_position(*last)),
+
+        let next_page_token = match stops.last() {
+            Some(last) if has_more => tokens.encode(&encode_position((last.stop_time, last.id))),
             Some(_) | None => String::new(),
         };
-        let stops = visible.into_iter().map(|(_, stop)| stop).collect();
+        let stops = stops.iter().filter_map(|stop| visibility.view(stop)).collect();
         Ok(proto::ListStopsResponse { stops, next_page_token })
-    }
-
-    /// At least `count` stops that the caller may see, or all that are left. It reads past the
-    /// others, because a page token that pointed at one would reveal it.
-    async fn visible_stops(
-        &self,
-        caller: &Caller,
-        namespace: &Namespace,
-        mut after: Option<Position>,
-        count: usize,
-    ) -> Result<Vec<(Position, proto::Stop)>, Error> {
-        let store = self.store.of(caller);
-        let mut visible = Vec::new();
-        loop {
-            let stops =
-                store.page_of_stops(namespace, after, STOPS_PER_READ, Reasons::Complete).await?;
-            let visibility = StopVisibility::read(&store, caller, namespace, &stops).await?;
-            for stop in &stops {
-                after = Some((stop.stop_time, stop.id));
-                visible.extend(after.zip(visibility.view(stop)));
-            }
-            if visible.len() >= count || stops.len() < STOPS_PER_READ {
-                return Ok(visible);
-            }
-        }
     }
 }
 

@@ -1,9 +1,6 @@
 //! Which stops a caller sees, and whether it sees their reasons.
 
-use std::{
-    borrow::Borrow,
-    collections::{BTreeSet, HashSet},
-};
+use std::{borrow::Borrow, collections::HashSet};
 
 use approval_api::{
     names::{Namespace, WorkspaceId},
@@ -19,7 +16,6 @@ use approval_store::{Store, workspaces::Paths};
 use crate::proto::convert;
 
 /// Where some stops are in the tree, relative to a caller's scope.
-#[derive(Default)]
 pub(crate) struct StopVisibility {
     /// `None` if the caller has no role.
     scope: Option<Scope>,
@@ -31,7 +27,15 @@ pub(crate) struct StopVisibility {
 }
 
 impl StopVisibility {
-    /// The number of statements does not depend on the number of stops.
+    /// `paths` must be [those for the stops](Store::paths_for_stops), and may include others.
+    pub(crate) fn new(scope: Option<&Scope>, paths: &Paths) -> Self {
+        let mut within = paths.clone();
+        within.retain(|_, path| scope.is_some_and(|scope| scope.covers(path)));
+        let filter = StopFilter::new(within.values().map(|path| &path[..]));
+        Self { scope: scope.cloned(), within, filter, unregistered: None }
+    }
+
+    /// For stops that are already known. The number of statements does not depend on their number.
     pub(crate) async fn read<S: Borrow<Stop>>(
         store: &Store,
         caller: &Caller,
@@ -39,16 +43,7 @@ impl StopVisibility {
         stops: &[S],
     ) -> Result<Self, Error> {
         let visibility = Self::read_overlaps(store, caller, namespace, stops).await?;
-
-        let ids: Vec<_> = stops
-            .iter()
-            .map(<S as Borrow<Stop>>::borrow)
-            .filter(|stop| visibility.overlaps(stop))
-            .map(|stop| stop.workspace_id.clone())
-            .collect();
-        // A failure must not hide the stops themselves.
-        let unregistered = store.unregistered_ids(namespace, &ids).await.ok();
-        Ok(Self { unregistered, ..visibility })
+        Ok(visibility.with_unregistered(store, namespace, stops).await)
     }
 
     /// Reads only what [`Self::overlaps`] needs.
@@ -58,24 +53,27 @@ impl StopVisibility {
         namespace: &Namespace,
         stops: &[S],
     ) -> Result<Self, Error> {
-        let mut visibility = Self { scope: caller.scope(namespace), ..Self::default() };
-        let Some(scope @ Scope::Subtrees(roots)) = &visibility.scope else { return Ok(visibility) };
-        let mut workspaces = BTreeSet::new();
-        for stop in stops {
-            let stop: &Stop = stop.borrow();
-            if !stop.is_everywhere() {
-                workspaces.insert(stop.workspace_id.clone());
-            }
-        }
-        if workspaces.is_empty() {
-            return Ok(visibility);
-        }
-        workspaces.extend(roots.iter().cloned());
-        let mut within = store.paths(namespace, &Vec::from_iter(workspaces)).await?;
-        within.retain(|_, path| scope.covers(path));
-        visibility.filter = StopFilter::new(within.values().map(|path| &path[..]));
-        visibility.within = within;
-        Ok(visibility)
+        let scope = caller.scope(namespace);
+        let paths = store.paths_for_stops(namespace, stops, subtree_roots(scope.as_ref())).await?;
+        Ok(Self::new(scope.as_ref(), &paths))
+    }
+
+    /// Also reads which of the visible stops name a workspace that is not in the tree.
+    pub(crate) async fn with_unregistered<S: Borrow<Stop>>(
+        self,
+        store: &Store,
+        namespace: &Namespace,
+        stops: &[S],
+    ) -> Self {
+        let ids: Vec<_> = stops
+            .iter()
+            .map(<S as Borrow<Stop>>::borrow)
+            .filter(|stop| self.overlaps(stop))
+            .map(|stop| stop.workspace_id.clone())
+            .collect();
+        // A failure must not hide the stops themselves.
+        let unregistered = store.unregistered_ids(namespace, &ids).await.ok();
+        Self { unregistered, ..self }
     }
 
     /// Whether a stop covers any workspace in the scope.
@@ -108,4 +106,9 @@ impl StopVisibility {
             ..convert::stop(stop)
         })
     }
+}
+
+/// Empty for a caller without a role, or with a role in all workspaces.
+pub(crate) fn subtree_roots(scope: Option<&Scope>) -> &[WorkspaceId] {
+    scope.and_then(Scope::roots).unwrap_or_default()
 }

@@ -1,13 +1,19 @@
 //! Lists a namespace's stops.
 
-use approval_api::names::Namespace;
+use std::{borrow::Borrow, collections::BTreeSet};
+
+use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::stop::Stop;
 use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use super::read_stops;
-use crate::{Store, StoreError, client::rows::sql_limit};
+use crate::{
+    Lease, Store, StoreError,
+    client::rows::sql_limit,
+    workspaces::{self, Paths},
+};
 
 const ACTIVE: &str = concat!(
     "\
@@ -49,6 +55,21 @@ pub enum Reasons {
     Omitted,
 }
 
+/// A search among the active stops of a namespace, in order of time and id.
+#[derive(Clone, Copy, Debug)]
+pub struct StopSearch<'a> {
+    pub namespace: &'a Namespace,
+    /// The roots of the reader's subtrees. Empty if the tree doesn't affect what the reader sees.
+    pub roots: &'a [WorkspaceId],
+    /// The time and id of the stop after which the search starts.
+    pub after: Option<(Timestamp, Uuid)>,
+    /// The search ends when it has found this many.
+    pub limit: usize,
+    /// How many stops one statement reads.
+    pub page_size: usize,
+    pub reasons: Reasons,
+}
+
 impl Store {
     /// The stops of a namespace that have not been resumed, oldest first. Only the schema owner's
     /// stops have their reasons.
@@ -68,22 +89,103 @@ impl Store {
         read_stops(&self.reading_connection().await?, BY_ID, &[&namespace.as_str(), &ids]).await
     }
 
-    /// At most `limit` active stops, in order of time and id, after the stop with this time and id.
-    pub async fn page_of_stops(
+    /// Reads pages of stops, and lets `retain` remove the unwanted ones. `retain` gets the
+    /// [paths](Self::paths_for_stops) for its page. Returns the remaining stops and the paths for
+    /// them.
+    ///
+    /// With roots, all stops and paths come from one snapshot. A workspace that leaves a stop gets
+    /// its own, so separate reads could show neither.
+    pub async fn find_stops(
+        &self,
+        search: StopSearch<'_>,
+        retain: impl Fn(&mut Vec<Stop>, &Paths),
+    ) -> Result<(Vec<Stop>, Paths), StoreError> {
+        if search.roots.is_empty() {
+            let lease = self.reading_connection().await?;
+            return search.run(&lease, retain).await;
+        }
+
+        let tx = self.new_snapshot().await?;
+        let found = tx.begin_snapshot_with(search.run(&tx, retain)).await?;
+        tx.rollback().await?;
+        Ok(found)
+    }
+
+    /// The paths that show which of some stops overlap the subtrees of `roots`: those of the roots
+    /// and of the stopped workspaces. Empty if the answer doesn't depend on the tree.
+    pub async fn paths_for_stops<S: Borrow<Stop>>(
         &self,
         namespace: &Namespace,
+        stops: &[S],
+        roots: &[WorkspaceId],
+    ) -> Result<Paths, StoreError> {
+        let ids = workspaces_to_locate(stops, roots);
+        if ids.is_empty() {
+            return Ok(Paths::new());
+        }
+        self.paths(namespace, &ids).await
+    }
+}
+
+impl StopSearch<'_> {
+    async fn run(
+        self,
+        on: &Lease,
+        retain: impl Fn(&mut Vec<Stop>, &Paths),
+    ) -> Result<(Vec<Stop>, Paths), StoreError> {
+        let mut found = Vec::new();
+        let mut found_paths = Paths::new();
+        let mut after = self.after;
+        loop {
+            let mut page = self.page(on, after).await?;
+            let is_last_page = page.len() < self.page_size;
+            after = page.last().map(|stop| (stop.stop_time, stop.id));
+
+            let ids = workspaces_to_locate(&page, self.roots);
+            let paths = workspaces::paths(on, self.namespace, &ids).await?;
+            retain(&mut page, &paths);
+            if !page.is_empty() {
+                found.extend(page);
+                found_paths.extend(paths);
+            }
+
+            if is_last_page || found.len() >= self.limit {
+                found.truncate(self.limit);
+                return Ok((found, found_paths));
+            }
+        }
+    }
+
+    async fn page(
+        self,
+        on: &Lease,
         after: Option<(Timestamp, Uuid)>,
-        limit: usize,
-        reasons: Reasons,
     ) -> Result<Vec<Stop>, StoreError> {
         let (time, id) = after.unzip();
         let parameters: [&(dyn ToSql + Sync); 5] = [
-            &namespace.as_str(),
+            &self.namespace.as_str(),
             &time,
             &id.unwrap_or_default(),
-            &sql_limit(limit),
-            &(reasons == Reasons::Complete),
+            &sql_limit(self.page_size),
+            &(self.reasons == Reasons::Complete),
         ];
-        read_stops(&self.reading_connection().await?, PAGE, &parameters).await
+        read_stops(on, PAGE, &parameters).await
     }
+}
+
+/// The workspaces of [`Store::paths_for_stops`].
+fn workspaces_to_locate<S: Borrow<Stop>>(stops: &[S], roots: &[WorkspaceId]) -> Vec<WorkspaceId> {
+    let mut ids = BTreeSet::new();
+    for stop in stops {
+        let stop: &Stop = stop.borrow();
+        if !stop.is_everywhere() {
+            ids.insert(&stop.workspace_id);
+        }
+    }
+    if ids.is_empty() || roots.is_empty() {
+        return Vec::new();
+    }
+
+    ids.extend(roots);
+    ids.into_iter().cloned().collect()
 }

@@ -2,15 +2,21 @@
 //! its statements.
 
 use approval_api::proto::v1alpha::GetStatsRequest;
-use approval_client::proto::{EventType, ListApprovalsRequest};
+use approval_client::proto::{EventType, GetStatusRequest, ListApprovalsRequest};
 
 use super::{DELETE, Tenant};
-use crate::{harness::TestServer, relay::Relay, server::ServerBuilder, watch};
+use crate::{
+    harness::{TestServer, binding},
+    relay::Relay,
+    server::{ServerBuilder, policy_text},
+    watch,
+};
 
 /// A second server behind a relay. It only reads, so no write can reach the relay's breakpoint.
 async fn reading_server(tenant: &Tenant) -> (Relay, TestServer) {
     let relay = Relay::to_database(&tenant.database.url).await;
-    let server = ServerBuilder::new(&relay.url).start().await;
+    let policy = policy_text() + &binding("requester", "acme-only", "workspaces = ['tree']");
+    let server = ServerBuilder::new(&relay.url).policy(&policy).start().await;
     (relay, server)
 }
 
@@ -73,4 +79,41 @@ async fn stats_omit_a_request_that_was_made_after_its_workspace_left() {
     let actions: Vec<_> =
         stats.unwrap().into_inner().actions.into_iter().map(|one| one.action).collect();
     assert_eq!(actions, ["secret_write"]);
+}
+
+#[tokio::test]
+async fn list_of_stops_shows_a_stop_while_the_subtree_moves_out_of_it() {
+    let tenant = Tenant::new().await;
+    let stop_id = tenant.alice.stop("root", "").await.unwrap();
+    let (relay, server) = reading_server(&tenant).await;
+    let lead = server.caller("tree-approver").await;
+
+    let leave = tenant.admin.put_workspace("tree", "");
+    let (stops, moved) = relay.interrupt_after("page_of_stops", lead.stops(), leave).await;
+
+    moved.unwrap();
+    let ids: Vec<_> = stops.into_iter().map(|stop| stop.id).collect();
+    assert_eq!(ids, [stop_id]);
+    let stopped: Vec<_> = lead.stops().await.into_iter().map(|stop| stop.workspace_id).collect();
+    assert_eq!(stopped, ["tree"]);
+}
+
+#[tokio::test]
+async fn status_shows_a_stop_while_the_subtree_moves_out_of_it() {
+    // An approver and a requester of `tree`.
+    for subject in ["tree-approver", "acme-only"] {
+        let tenant = Tenant::new().await;
+        let stop_id = tenant.alice.stop("root", "").await.unwrap();
+        let (relay, server) = reading_server(&tenant).await;
+        let mut client = server.caller(subject).await.approvals;
+
+        let status = client.get_status(GetStatusRequest::default());
+        let leave = tenant.admin.put_workspace("tree", "");
+        let (status, moved) = relay.interrupt_after("page_of_stops", status, leave).await;
+
+        moved.unwrap();
+        let stops = status.unwrap().into_inner().stops;
+        let ids: Vec<_> = stops.into_iter().map(|stop| stop.id).collect();
+        assert_eq!(ids, [stop_id], "{subject}");
+    }
 }

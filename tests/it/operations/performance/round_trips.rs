@@ -36,6 +36,7 @@ const CALLS: &[(Rpc, &str, &str, usize)] = &[
     (Rpc::ListApprovals, "alice", "{}", 3),
     (Rpc::ListApprovals, "tree-approver", "{}", 4),
     (Rpc::ListStops, "alice", "{}", 1),
+    (Rpc::ListStops, "tree-approver", "{}", 2),
     (Rpc::GetPolicy, "alice", "{}", 0),
     (Rpc::GetStatus, "alice", "{}", 3),
     (Rpc::ListWorkspaces, "alice", "{}", 1),
