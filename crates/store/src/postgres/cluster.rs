@@ -13,7 +13,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use tokio_postgres::NoTls;
 use tokio_util::sync::CancellationToken;
 
-use super::{directory::Directory, installation::Installation};
+use super::{directory::Directory, disk::is_disk_full, installation::Installation};
 use crate::postgres::{PRIVATE_OWNER, socket_url};
 
 /// The startup timeout, including recovery after a kill.
@@ -176,7 +176,7 @@ impl Cluster {
     /// Waits until the server has exited by itself. The error includes the end of its log.
     pub(super) async fn exited(&self) -> Error {
         self.exited.cancelled().await;
-        anyhow!("the PostgreSQL server in {} has exited\n{}", self.dir.display(), self.log_tail())
+        self.failure(&format!("the PostgreSQL server in {} has exited", self.dir.display()))
     }
 
     /// Stops the server and waits for it to exit, for at most 30 s.
@@ -196,11 +196,21 @@ impl Cluster {
         let deadline = Instant::now() + START_TIMEOUT;
         while let Err(error) = tokio_postgres::connect(&self.url("postgres"), NoTls).await {
             if Instant::now() > deadline || self.exited.is_cancelled() {
-                bail!("the PostgreSQL server did not start: {error}\n{}", self.log_tail());
+                return Err(self.failure(&format!("the PostgreSQL server did not start: {error}")));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// An error with the end of the server's log. On a full disk, that log may lack the cause.
+    fn failure(&self, what: &str) -> Error {
+        let log = self.log_tail();
+        if File::open(&self.dir).is_ok_and(|dir| is_disk_full(&dir)) {
+            let dir = self.dir.display();
+            return anyhow!("the disk that holds {dir} is full, so free some space; {what}\n{log}");
+        }
+        anyhow!("{what}\n{log}")
     }
 
     fn log_tail(&self) -> String {

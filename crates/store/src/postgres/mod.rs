@@ -5,12 +5,14 @@ use std::path::Path;
 
 mod cluster;
 mod directory;
+mod disk;
 mod environment;
 mod installation;
 mod private_database;
 
 pub use cluster::{Cluster, Keep};
 pub use directory::check_path;
+pub use disk::is_disk_full;
 pub use environment::{libpq_variables, postgres_search_paths};
 pub use installation::Installation;
 pub use private_database::{IfMissing, PrivateDatabase};

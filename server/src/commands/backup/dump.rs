@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use approval_store::{
     client::libpq::LibpqSettings,
-    postgres::{Installation, libpq_variables, postgres_search_paths},
+    postgres::{Installation, is_disk_full, libpq_variables, postgres_search_paths},
     schema::{CREATE_SCHEMA, new_history::MARK_LOADED_DUMP},
 };
 
@@ -40,9 +40,13 @@ impl Programs {
     pub(super) fn dump(&self, to: &File) -> Result<()> {
         let mut command = self.command("pg_dump");
         self.connection.apply(&mut command);
-        run(command
-            .args(["--format=custom", "--schema=approval_authority"])
-            .stdout(to.try_clone()?))
+        command.args(["--format=custom", "--schema=approval_authority"]).stdout(to.try_clone()?);
+
+        let dumped = run(&mut command);
+        if dumped.is_err() && is_disk_full(to) {
+            bail!("the disk is full; free some space, or choose a file on another disk");
+        }
+        dumped
     }
 
     /// Reads all of a dump.

@@ -18,6 +18,7 @@ use crate::{
 };
 
 mod backups;
+mod full_disk;
 mod gate_an_api;
 mod guide;
 mod init;
