@@ -3,7 +3,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    io,
+    io, slice,
     sync::LazyLock,
 };
 
@@ -14,7 +14,9 @@ use approval_api::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::{Message, Name};
-use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
+};
 use prost_types::{
     DescriptorProto, FileDescriptorSet, OneofDescriptorProto, field_descriptor_proto,
 };
@@ -82,7 +84,7 @@ pub(crate) fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u
     }
     for (name, member) in value.as_object_mut().into_iter().flatten() {
         let field = request.get_field_by_json_name(name);
-        if member.is_null() || field.is_none_or(|field| field.kind() != Kind::Bytes) {
+        if member.is_null() || field.is_none_or(|field| !is_context(&field)) {
             continue;
         }
         let Value::Object(members) = member.take() else {
@@ -94,6 +96,18 @@ pub(crate) fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u
     }
     let message = DynamicMessage::deserialize(request, value);
     Ok(message.map_err(|why| why.to_string())?.encode_to_vec())
+}
+
+/// Whether a field of `OPAQUE_CONTEXT_POOL` is a context, and not ordinary bytes such as a body.
+fn is_context(field: &FieldDescriptor) -> bool {
+    field.name() == "context" && field.kind() == Kind::Bytes
+}
+
+fn has_context(message: &DynamicMessage) -> bool {
+    message.fields().any(|(field, value)| {
+        let items = value.as_list().unwrap_or(slice::from_ref(value));
+        is_context(&field) || items.iter().filter_map(|item| item.as_message()).any(has_context)
+    })
 }
 
 /// A field that occurs twice: as `workspaceId` and as `workspace_id`.
@@ -116,6 +130,11 @@ fn duplicate_field(value: &Value, message: &MessageDescriptor) -> Option<String>
 pub fn to_json(encoded: &[u8], message: MessageDescriptor) -> io::Result<String> {
     let message = DynamicMessage::decode(message, encoded).map_err(io::Error::other)?;
     let json = serde_json::to_string(&message)?;
+    // The maps of a policy can have the key "context", too. No message has both maps and contexts.
+    if !has_context(&message) {
+        return Ok(json);
+    }
+
     // Within a string, these quotes would be escaped.
     let mut parts = json.split(r#""context":""#);
     let mut whole = parts.next().unwrap_or_default().to_owned();
@@ -191,5 +210,18 @@ mod tests {
             let refusal = read(json).expect_err(json);
             assert!(refusal.contains(why), "{json}: {refusal}");
         }
+    }
+
+    #[test]
+    fn bytes_other_than_a_context_are_base64() {
+        let method = method("/approvals.v1.HttpCheckService/CheckHttpRequest").unwrap();
+        let json = br#"{"headers":[{"value":"YQ=="}],"body":"/wA="}"#;
+
+        let encoded = from_json(json, method.input()).unwrap();
+
+        let check = proto::CheckHttpRequestRequest::decode(&encoded[..]).unwrap();
+        assert_eq!(&check.body[..], b"\xff\x00");
+        assert_eq!(&check.headers[0].value[..], b"a");
+        assert!(from_json(br#"{"body":{}}"#, method.input()).is_err());
     }
 }

@@ -17,6 +17,8 @@ use crate::{
     tool::tool,
 };
 
+mod every_field;
+
 const REQUIRE: &str = "/approvals.v1.ApprovalService/RequireApproval";
 const OPERATION: &str = r#"{"workspaceId":"w1","action":"delete_workspace","reason":"unused"}"#;
 const JSON: &str = "content-type: application/json";
