@@ -37,6 +37,7 @@ func scenario(t *testing.T, gate, admin, approver *approvals.Gate) {
 	equal(t, invalid(t, put("a", "w")).Reason, "WORKSPACE_CYCLE")
 	invalid(t, put("w", ""))
 	equal(t, ids(admin.ListWorkspaces(ctx, &pb.ListWorkspacesRequest{PageSize: 1})), "[a b w]")
+	equal(t, ids(admin.ListWorkspaces(ctx, &pb.ListWorkspacesRequest{WorkspaceIds: []string{"w", "unknown"}})), "[w]")
 
 	withdrawn := must(gate.WithdrawApproval(ctx, &pb.WithdrawApprovalRequest{ApprovalId: request().Id}))
 	equal(t, refused(t, require(approvals.WithApprovalID(withdrawn.Id))).State, "WITHDRAWN")

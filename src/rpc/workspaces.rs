@@ -87,21 +87,32 @@ impl WorkspaceService {
     ) -> Result<proto::ListWorkspacesResponse, Error> {
         let token = mem::take(&mut request.page_token);
         let size = mem::take(&mut request.page_size);
+        // A 0.1.0 server ignores the filter, so tokens must not cover it.
+        let ids = mem::take(&mut request.workspace_ids);
         let tokens = PageTokens::new(&request);
-        let (namespace, size, after) = FieldParser::run(|fields| {
+        let (namespace, mut ids, size, after) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
+            let ids = fields.names("workspace_ids", &ids, |id| WorkspaceId::parse(id));
             let size = fields.page_size(size);
             let after = fields.page_token(&token, &tokens, |id| {
                 WorkspaceId::parse(std::str::from_utf8(id).ok()?).ok()
             });
-            Some((namespace?, size?, after?))
+            Some((namespace?, ids?, size?, after?))
         })?;
         let after = after.as_ref().map_or("", WorkspaceId::as_str);
         let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let roots = scope.roots();
-        let mut workspaces =
-            self.approvals.store.of(&caller).workspaces(&namespace, after, roots, size + 1).await?;
+
+        let store = self.approvals.store.of(&caller);
+        let mut workspaces = if ids.is_empty() {
+            store.workspaces(&namespace, after, scope.roots(), size + 1).await?
+        } else {
+            ids.retain(|id| id.as_str() > after);
+            ids.sort_unstable();
+            ids.dedup();
+            store.workspaces_by_id(&namespace, &ids, scope.roots()).await?
+        };
         caller.check_again()?;
+
         let more = workspaces.len() > size;
         workspaces.truncate(size);
         let next_page_token = match workspaces.last() {

@@ -77,7 +77,8 @@ func (s *service) ListWorkspaces(_ context.Context, request *pb.ListWorkspacesRe
 	tree := s.tree(request.Namespace)
 	var listed []*pb.Workspace
 	for id, workspace := range tree.workspaces {
-		if !tree.deleted[id] && id > request.PageToken {
+		isRequested := len(request.WorkspaceIds) == 0 || slices.Contains(request.WorkspaceIds, id)
+		if isRequested && !tree.deleted[id] && id > request.PageToken {
 			listed = append(listed, workspace)
 		}
 	}

@@ -112,6 +112,8 @@ class Scenario:
         with raises(InvalidOperation, reason="WORKSPACE_CYCLE"):
             await self.put(self.a, self.w)
         assert await self.tree() == self.ids
+        filtered = await self.admin.list_workspaces(workspace_ids=[self.w, "unknown"], **TENANT)
+        assert [one.id for one in filtered] == [self.w]
 
     async def withdraw(self):
         approval = await self.request()

@@ -139,7 +139,8 @@ export class FakeAuthority {
   listWorkspaces(request: proto.ListWorkspacesRequest) {
     const tree = this.#tree(request.namespace);
     const all = [...tree.values()].map(({ workspace }) => workspace).sort((a, b) => (a.id < b.id ? -1 : 1));
-    const { items, nextPageToken } = page(all, ({ id }) => !tree.get(id)?.isDeleted, request);
+    const isRequested = (id: string) => request.workspaceIds.length === 0 || request.workspaceIds.includes(id);
+    const { items, nextPageToken } = page(all, ({ id }) => isRequested(id) && !tree.get(id)?.isDeleted, request);
     return { workspaces: items, nextPageToken };
   }
 

@@ -26,6 +26,8 @@ async function scenario(backend, approver, admin) {
   await put(a, ROOT);
   await put(b, ROOT);
   await put(w, a);
+  const filtered = await admin.listWorkspaces({ namespace, workspaceIds: [w, "unknown"] }).toArray();
+  assert.equal(filtered.map(({ id }) => id).join(), w);
   for (const empty of ["", undefined, null]) await assert.rejects(put(w, empty), { name: "InvalidOperation" });
   await assert.rejects(put(w, "unknown"), { name: "Refused", reason: "PARENT_NOT_FOUND" });
   await assert.rejects(put(a, w), { name: "InvalidOperation", reason: "WORKSPACE_CYCLE" });

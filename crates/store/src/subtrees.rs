@@ -15,7 +15,7 @@ use tokio_postgres::types::ToSql;
 use crate::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
-    workspaces::{self, Workspace, subtrees, texts},
+    workspaces::{self, Workspace, is_below, subtrees, texts},
 };
 
 /// The maximum number of workspaces that a list reads at once.
@@ -72,6 +72,34 @@ impl Store {
         let page = tx.begin_snapshot_with(subtrees.list(after, limit)).await?;
         tx.rollback().await?;
         Ok(page)
+    }
+
+    /// The live workspaces among some distinct ids, in order of id. With `roots`, only those in
+    /// these subtrees.
+    pub async fn workspaces_by_id(
+        &self,
+        namespace: &Namespace,
+        ids: &[WorkspaceId],
+        roots: Option<&[WorkspaceId]>,
+    ) -> Result<Vec<Workspace>, StoreError> {
+        let Some(roots) = roots else {
+            let lease = self.reading_connection().await?;
+            return workspaces::list_these(&lease, namespace, ids).await;
+        };
+
+        let tx = self.new_snapshot().await?;
+        let reads = async {
+            tokio::try_join!(
+                biased;
+                workspaces::list_these(&tx, namespace, ids),
+                workspaces::paths(&tx, namespace, ids),
+            )
+        };
+        let (mut found, paths) = tx.begin_snapshot_with(reads).await?;
+        tx.rollback().await?;
+
+        found.retain(|workspace| is_below(&paths, &workspace.id, roots));
+        Ok(found)
     }
 
     /// The `limit` workspaces that were deleted last. With `roots`, only those of them that are in

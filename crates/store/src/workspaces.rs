@@ -135,11 +135,11 @@ const LIST_THESE: &str = "\
 SELECT /* list_these_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags
 FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags
+    SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags, w.is_deleted
     FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w
-ORDER BY w.id";
+WHERE NOT w.is_deleted ORDER BY w.id";
 
 impl Store {
     /// The display names of some workspaces, in the same order. A workspace without one gets its
@@ -426,6 +426,7 @@ pub(super) async fn list_deleted(
     rows.iter().map(listed_workspace).collect()
 }
 
+/// The live workspaces among `ids`, in order of id.
 pub(super) async fn list_these(
     on: &Lease,
     namespace: &Namespace,

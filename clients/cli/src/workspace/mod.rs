@@ -248,7 +248,12 @@ impl Authority {
         let mut page_token = String::new();
         loop {
             let namespace = self.namespace.clone();
-            let request = ListWorkspacesRequest { namespace, page_size: PAGE_SIZE, page_token };
+            let request = ListWorkspacesRequest {
+                namespace,
+                page_size: PAGE_SIZE,
+                page_token,
+                ..Default::default()
+            };
             let page = self.read_large(request, async |channel, it| {
                 WorkspaceServiceClient::new(channel).list_workspaces(it).await
             });

@@ -122,10 +122,16 @@ class AsyncMethods(ABC):
         return workspace_of(await self.call(request))
 
     def list_workspaces(
-        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+        self, *, namespace: str = "default", workspace_ids: Sequence[str] = (), page_size: int = 0, page_token: str = ""
     ) -> AsyncListing[proto.Workspace, proto.ListWorkspacesResponse]:
         """Like `Gate.list_workspaces`."""
-        request = build(proto.ListWorkspacesRequest, namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(
+            proto.ListWorkspacesRequest,
+            namespace=namespace,
+            workspace_ids=workspace_ids,
+            page_size=page_size,
+            page_token=page_token,
+        )
         return AsyncListing(self.call, request, lambda page: page.workspaces)
 
     async def delete_workspace(self, workspace_id: str, *, force: bool = False, namespace: str = "default") -> None:

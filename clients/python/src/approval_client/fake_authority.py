@@ -67,7 +67,8 @@ class _Namespace:
                 return proto.PutWorkspaceResponse(workspace=self._put_workspace(copy.deepcopy(request.workspace)))
             case proto.ListWorkspacesRequest():
                 ordered = sorted(self._workspaces.values(), key=lambda one: one.id)
-                workspaces, token = _page(ordered, lambda one: one.id not in self._deleted, request)
+                listed = set(request.workspace_ids or self._workspaces).difference(self._deleted)
+                workspaces, token = _page(ordered, lambda one: one.id in listed, request)
                 return proto.ListWorkspacesResponse(workspaces=workspaces, next_page_token=token)
             case proto.DeleteWorkspaceRequest():
                 self._delete_workspace(request.workspace_id, request.force)

@@ -147,12 +147,19 @@ class Methods(ABC):
         return workspace_of(self.call(request))
 
     def list_workspaces(
-        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+        self, *, namespace: str = "default", workspace_ids: Sequence[str] = (), page_size: int = 0, page_token: str = ""
     ) -> Listing[proto.Workspace, proto.ListWorkspacesResponse]:
         """The workspaces in order of id, without deleted ones. A root has an empty `parent_id`. A
-        page has 50 by default, and at most 500.
+        page has 50 by default, and at most 500. `workspace_ids` selects up to 1,000 by id, but a
+        server of version 0.1.0 ignores it.
         """
-        request = build(proto.ListWorkspacesRequest, namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(
+            proto.ListWorkspacesRequest,
+            namespace=namespace,
+            workspace_ids=workspace_ids,
+            page_size=page_size,
+            page_token=page_token,
+        )
         return Listing(self.call, request, lambda page: page.workspaces)
 
     def delete_workspace(self, workspace_id: str, *, force: bool = False, namespace: str = "default") -> None:

@@ -105,9 +105,13 @@ impl State {
         &mut self,
         request: &proto::ListWorkspacesRequest,
     ) -> proto::ListWorkspacesResponse {
+        let ids = &request.workspace_ids;
         let live = self.tree(&request.namespace).live();
-        let mut workspaces: Vec<Workspace> =
-            live.filter(|workspace| workspace.id > request.page_token).cloned().collect();
+        let mut workspaces: Vec<Workspace> = live
+            .filter(|workspace| workspace.id > request.page_token)
+            .filter(|workspace| ids.is_empty() || ids.contains(&workspace.id))
+            .cloned()
+            .collect();
         let next_page_token =
             truncate_to_page(&mut workspaces, request.page_size, |last| last.id.clone());
         proto::ListWorkspacesResponse { workspaces, next_page_token }

@@ -12,7 +12,12 @@ use crate::{
 };
 
 async fn listed(caller: &Caller, page_size: i32) -> Vec<(String, String)> {
-    let mut request = ListWorkspacesRequest { page_size, ..Default::default() };
+    listed_among(caller, &[], page_size).await
+}
+
+async fn listed_among(caller: &Caller, ids: &[&str], page_size: i32) -> Vec<(String, String)> {
+    let workspace_ids = ids.iter().map(ToString::to_string).collect();
+    let mut request = ListWorkspacesRequest { page_size, workspace_ids, ..Default::default() };
     let mut all = Vec::new();
     loop {
         let mut workspaces = caller.workspaces.clone();
@@ -42,6 +47,59 @@ async fn workspaces_are_put_listed_moved_and_deleted() {
     admin.put_workspace("d", "a").await.unwrap();
     admin.delete_workspace("b", true).await.unwrap();
     assert_eq!(listed(&admin, 50).await, [pair("a", ""), pair("d", "a")]);
+}
+
+#[tokio::test]
+async fn filter_by_id_lists_each_live_and_visible_workspace_once() {
+    let Fixture { server, admin, .. } = Fixture::new().await;
+    admin.put_tree(&[("org", ""), ("tree", "org"), ("a", "tree"), ("b", "tree")]).await;
+    admin.put_tree(&[("deleted", "tree"), ("other", "org")]).await;
+    admin.delete_workspace("deleted", false).await.unwrap();
+    admin.in_namespace("acme").put_workspace("foreign", "").await.unwrap();
+    let lead = server.caller("tree-approver").await;
+    let ids = ["tree", "other", "a", "a", "deleted", "foreign", "unknown", "org"];
+
+    for page_size in [1, 50] {
+        assert_eq!(
+            listed_among(&admin, &ids, page_size).await,
+            [pair("a", "tree"), pair("org", ""), pair("other", "org"), pair("tree", "org")]
+        );
+        assert_eq!(
+            listed_among(&lead, &ids, page_size).await,
+            [pair("a", "tree"), pair("tree", "org")]
+        );
+    }
+    assert!(listed_among(&lead, &["other"], 50).await.is_empty());
+}
+
+#[tokio::test]
+async fn filter_by_id_refuses_an_invalid_id_and_more_than_1000() {
+    let Fixture { mut admin, .. } = Fixture::new().await;
+
+    for workspace_ids in [vec![String::new()], vec!["w1".to_owned(); 1_001]] {
+        let request = ListWorkspacesRequest { workspace_ids, ..Default::default() };
+        let listed = admin.workspaces.list_workspaces(request).await;
+        assert_error(listed, Code::InvalidArgument, "FIELD_INVALID");
+    }
+}
+
+/// During an upgrade, the previous page can come from a server that ignores the filter.
+#[tokio::test]
+async fn filter_by_id_accepts_the_page_token_of_an_unfiltered_list() {
+    let Fixture { mut admin, .. } = Fixture::new().await;
+    admin.put_tree(&[("a", ""), ("b", ""), ("c", "")]).await;
+    let unfiltered = ListWorkspacesRequest { page_size: 1, ..Default::default() };
+    let first = admin.workspaces.list_workspaces(unfiltered).await.unwrap().into_inner();
+
+    let request = ListWorkspacesRequest {
+        page_token: first.next_page_token,
+        workspace_ids: vec!["a".to_owned(), "c".to_owned()],
+        ..Default::default()
+    };
+    let second = admin.workspaces.list_workspaces(request).await.unwrap().into_inner();
+
+    let ids: Vec<_> = second.workspaces.into_iter().map(|workspace| workspace.id).collect();
+    assert_eq!(ids, ["c"]);
 }
 
 /// An admin moves a workspace below another, so that its approvers can decide, and back again.

@@ -50,6 +50,11 @@ async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
     let workspaces = admin.list_workspaces(list).boxed();
     let ids: Vec<String> = workspaces.map_ok(|workspace| workspace.id).try_collect().await?;
     assert_eq!(ids, ["a", "b", "w"]);
+    let workspace_ids = vec!["w".to_owned(), "unknown".to_owned()];
+    let list = proto::ListWorkspacesRequest { workspace_ids, ..Default::default() };
+    let workspaces = admin.list_workspaces(list).boxed();
+    let ids: Vec<String> = workspaces.map_ok(|workspace| workspace.id).try_collect().await?;
+    assert_eq!(ids, ["w"]);
 
     let withdrawn = request(&backend).await;
     let withdrawal =

@@ -41,6 +41,8 @@ const CALLS: &[(Rpc, &str, &str, usize)] = &[
     (Rpc::GetStatus, "alice", "{}", 3),
     (Rpc::ListWorkspaces, "alice", "{}", 1),
     (Rpc::ListWorkspaces, "tree-approver", "{}", 3),
+    (Rpc::ListWorkspaces, "alice", r#"{"workspaceIds": ["w1"]}"#, 1),
+    (Rpc::ListWorkspaces, "tree-approver", r#"{"workspaceIds": ["w1"]}"#, 2),
     (Rpc::GetStats, "alice", "{}", 3),
     (Rpc::GetTraffic, "viewer", "{}", 2),
     (Rpc::ListObservedBackends, "alice", "{}", 0),
