@@ -12,6 +12,7 @@ mod import;
 mod reads;
 mod stops;
 mod table;
+mod workspace_commands;
 
 use table::Table;
 
@@ -27,4 +28,5 @@ async fn main() {
     table.add("inbox", reads::measure_inbox).await;
     table.add("commands", reads::measure_commands).await;
     table.add("streams", reads::measure_streams).await;
+    table.add("workspace-commands", workspace_commands::measure).await;
 }

@@ -203,7 +203,7 @@ impl Authority {
         }
 
         let failure = unknown(self, target, wanted);
-        match WorkspaceNames::read(self, [&target.text]).await.suggest_ids(&target.text) {
+        match WorkspaceNames::search(self, [&target.text]).await.suggest_ids(&target.text) {
             Some(advice) => Err(failure.with_advice(&advice)),
             None => Err(failure),
         }

@@ -5,10 +5,12 @@ use serde_json::Value;
 
 use super::pending;
 use crate::{
+    database::Database,
     fixture::Fixture,
     harness::binding,
     program::{CommandOutput, Person},
-    server::policy_text,
+    relay::Relay,
+    server::{ServerBuilder, policy_text},
 };
 
 async fn workspace(person: &Person, arguments: &str) -> CommandOutput {
@@ -54,7 +56,7 @@ async fn put_keeps_omitted_fields() {
 }
 
 #[tokio::test]
-async fn put_and_list_read_every_page() {
+async fn put_and_list_reach_beyond_the_first_page() {
     let Fixture { database, server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
     succeeds(&admin, "put team").await;
@@ -65,6 +67,48 @@ async fn put_and_list_read_every_page() {
     assert_eq!(succeeds(&admin, "put w1999").await, "unchanged: w1999 (Name) under team\n");
     let listed: Value = succeeds(&admin, "list --output json").await.parse().unwrap();
     assert_eq!(listed["workspaces"].as_array().map(Vec::len), Some(1001));
+}
+
+#[tokio::test]
+async fn command_with_a_registered_id_does_not_list_the_tree() {
+    let database = Database::new().await;
+    let relay = Relay::to_database(&database.url).await;
+    let server = ServerBuilder::new(&relay.url).start().await;
+    let admin = Person::of("admin", server.address);
+    let alice = Person::of("alice", server.address);
+
+    for (person, command) in [
+        (&admin, "workspace put w1 --name Payments"),
+        (&admin, "workspace put w2"),
+        (&admin, "workspace delete w2"),
+        (&alice, "pending --workspace w1"),
+        (&alice, "list --workspace w1"),
+        (&alice, "stats --workspace w1"),
+    ] {
+        let ran = person.runs(&command.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(ran.code, Some(0), "{command}: {ran:?}");
+        assert_eq!(relay.runs_of("list_workspaces"), 0, "{command}");
+    }
+
+    let by_name = alice.runs(&["list", "--workspace", "Payments"]).await;
+    assert!(by_name.err.contains("did you mean w1 (Payments)?"), "{by_name:?}");
+    assert_eq!(relay.runs_of("list_workspaces"), 1);
+}
+
+#[tokio::test]
+async fn commands_about_a_stop_read_only_the_name_of_its_workspace() {
+    let database = Database::new().await;
+    let relay = Relay::to_database(&database.url).await;
+    let server = ServerBuilder::new(&relay.url).start().await;
+    server.caller("admin").await.put_named("w1", "", "Payments").await;
+    let alice = Person::of("alice", server.address);
+
+    for command in ["stop --workspace w1 --reason test", "stops", "status", "resume --reason over"]
+    {
+        let ran = alice.runs(&command.split(' ').collect::<Vec<_>>()).await;
+        assert!(ran.out.contains("w1 (Payments)"), "{command}: {ran:?}");
+        assert_eq!(relay.runs_of("list_workspaces"), 0, "{command}");
+    }
 }
 
 #[tokio::test]

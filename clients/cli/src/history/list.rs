@@ -189,7 +189,7 @@ fn states_of(category: Category) -> Vec<State> {
 impl WorkspaceFilter {
     /// A display name matches nothing, so this prints the ids that it may stand for.
     pub(crate) async fn warn_about_names(&self, authority: &Authority) {
-        let names = WorkspaceNames::read(authority, &self.workspaces).await;
+        let names = WorkspaceNames::search(authority, &self.workspaces).await;
         for advice in self.workspaces.iter().filter_map(|text| names.suggest_ids(text)) {
             print_stderr(&format!("approvalctl: warning: {advice}"));
         }

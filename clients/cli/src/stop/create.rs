@@ -95,7 +95,7 @@ async fn report(
 ) -> Result<(), CommandFailure> {
     // Names are read afterwards, so that they can neither delay nor prevent a stop.
     let stop = &stopped.stop.clone().unwrap_or_default();
-    let names = WorkspaceNames::read(authority, [&stop.workspace_id]).await;
+    let names = WorkspaceNames::search(authority, [&stop.workspace_id]).await;
     let headline = match stopped.matches_nobody {
         Some(true) => MATCHES_NOBODY,
         None if has_name(stop) => "stopped, but not checked against the known names",
@@ -184,7 +184,7 @@ impl Authority {
             }
 
             let roots = self.stoppable_roots().await;
-            let mut ids = WorkspaceNames::read(self, [&input.workspace]).await.ids();
+            let mut ids = WorkspaceNames::search(self, [&input.workspace]).await.ids();
             ids.extend(roots.iter().flatten().cloned());
             match (input.after_refusal(&ids), roots) {
                 (Some(next), _) => input = next,
@@ -249,7 +249,8 @@ impl Authority {
 
     /// Says what the caller can stop instead.
     async fn refused_stop(&self, workspace: &str, roots: &[String]) -> CommandFailure {
-        let names = WorkspaceNames::read(self, roots).await;
+        let typed = workspace.to_owned();
+        let names = WorkspaceNames::search(self, roots.iter().chain([&typed])).await;
         let workspaces: Vec<String> = roots.iter().map(|id| names.label(id)).collect();
         let why = if workspaces.is_empty() {
             "that needs the stopper role, or the approver role for all actions; check --namespace"

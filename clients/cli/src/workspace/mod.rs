@@ -1,6 +1,8 @@
 //! `workspace put`, `list` and `delete`.
 
-use approval_api::escape::quoted;
+use std::{collections::BTreeSet, slice};
+
+use approval_api::{escape::quoted, names::WorkspaceId};
 use approval_client::proto::{
     DeleteWorkspaceRequest, ListWorkspacesRequest, ListWorkspacesResponse, PutWorkspaceRequest,
     Workspace, WorkspaceTags, workspace_service_client::WorkspaceServiceClient,
@@ -18,6 +20,9 @@ pub(crate) mod tree;
 
 /// The largest page of `ListWorkspaces`.
 const PAGE_SIZE: i32 = 500;
+
+/// The ids in one filter. Their workspaces fit on one page.
+const IDS_PER_CALL: usize = PAGE_SIZE as usize;
 
 #[derive(Subcommand)]
 pub(crate) enum WorkspaceCommand {
@@ -109,8 +114,8 @@ impl Put {
 
         // `PutWorkspace` replaces the parent and the name. An admin can list every workspace that
         // they may change, so one that is missing here is new or deleted, or the call fails.
-        let workspaces = authority.workspaces().await.map_err(|read| read.for_write("admin"))?;
-        let old = workspaces.into_iter().find(|old| old.id == self.id);
+        let found = authority.workspaces_by_id(slice::from_ref(&self.id)).await;
+        let old = found.map_err(|read| read.for_write("admin"))?.pop();
         let kept = old.clone().unwrap_or_default();
         let parent = if self.no_parent { Some(String::new()) } else { self.parent };
         let tags = if self.no_tags { Some(Vec::new()) } else { self.tags };
@@ -202,7 +207,13 @@ impl Delete {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
 
-        let workspaces = authority.workspaces().await.map_err(|read| read.for_write("admin"))?;
+        // Only --force deletes descendants, and only the whole tree shows whether there are any.
+        let workspaces = if self.force {
+            authority.workspaces().await
+        } else {
+            authority.workspaces_by_id(slice::from_ref(&self.id)).await
+        };
+        let workspaces = workspaces.map_err(|read| read.for_write("admin"))?;
         let was_listed = workspaces.iter().any(|old| old.id == self.id);
         let has_children = workspaces.iter().any(|old| old.parent_id == self.id);
         let descendants = if has_children { " and all its descendants" } else { "" };
@@ -239,20 +250,38 @@ impl Delete {
 impl Authority {
     /// All workspaces that the caller can see, in order of id.
     pub(crate) async fn workspaces(&self) -> Result<Vec<Workspace>, CommandFailure> {
-        self.first_workspaces(usize::MAX).await
+        self.list_workspaces(&[], usize::MAX).await
     }
 
-    /// Reads pages until it has `count` workspaces, or all of them.
-    async fn first_workspaces(&self, count: usize) -> Result<Vec<Workspace>, CommandFailure> {
+    /// The workspaces among `ids` that the caller can see. An invalid id matches none.
+    async fn workspaces_by_id(&self, ids: &[String]) -> Result<Vec<Workspace>, CommandFailure> {
+        let valid: BTreeSet<&String> =
+            ids.iter().filter(|id| WorkspaceId::parse(id).is_ok()).collect();
+        let valid: Vec<String> = valid.into_iter().cloned().collect();
+
+        let mut found = Vec::new();
+        for chunk in valid.chunks(IDS_PER_CALL) {
+            // A 0.1.0 server ignores the filter, and lists all workspaces.
+            let listed = self.list_workspaces(chunk, usize::MAX).await?;
+            found.extend(listed.into_iter().filter(|workspace| chunk.contains(&workspace.id)));
+        }
+        Ok(found)
+    }
+
+    /// Reads pages until it has `count` workspaces, or all of them. Empty `ids` select all.
+    async fn list_workspaces(
+        &self,
+        ids: &[String],
+        count: usize,
+    ) -> Result<Vec<Workspace>, CommandFailure> {
         let mut workspaces = Vec::new();
         let mut page_token = String::new();
         loop {
-            let namespace = self.namespace.clone();
             let request = ListWorkspacesRequest {
-                namespace,
+                namespace: self.namespace.clone(),
                 page_size: PAGE_SIZE,
                 page_token,
-                ..Default::default()
+                workspace_ids: ids.to_vec(),
             };
             let page = self.read_large(request, async |channel, it| {
                 WorkspaceServiceClient::new(channel).list_workspaces(it).await

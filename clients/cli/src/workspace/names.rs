@@ -27,21 +27,41 @@ const MIN_CACHE_AGE: Duration = Duration::from_secs(2);
 /// How long an event waits for the names.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The workspaces that the caller may list.
+/// Some of the workspaces that the caller may list.
 #[derive(Default)]
 pub(crate) struct WorkspaceNames(Vec<Workspace>);
 
 impl WorkspaceNames {
-    /// Makes no call if each of `ids` stands for all workspaces. Ignores errors, because every
-    /// command also works without names.
+    /// Reads the names of these ids. Makes no call if each stands for all workspaces. Ignores
+    /// errors, because every command also works without names.
     pub(crate) async fn read(
         authority: &Authority,
         ids: impl IntoIterator<Item = &String>,
     ) -> Self {
-        if ids.into_iter().all(|id| is_everywhere(id)) {
+        let ids: Vec<String> = ids.into_iter().filter(|id| !is_everywhere(id)).cloned().collect();
+        Self(authority.workspaces_by_id(&ids).await.unwrap_or_default())
+    }
+
+    /// Like [`Self::read`], for what a person has typed. If some text is not a known id, this also
+    /// reads the other workspaces, so that the text can be compared with their names.
+    pub(crate) async fn search(
+        authority: &Authority,
+        texts: impl IntoIterator<Item = &String>,
+    ) -> Self {
+        let texts: Vec<String> =
+            texts.into_iter().filter(|text| !is_everywhere(text)).cloned().collect();
+        let Ok(mut found) = authority.workspaces_by_id(&texts).await else {
             return Self::default();
+        };
+        if texts.iter().all(|text| found.iter().any(|one| one.id == *text)) {
+            return Self(found);
         }
-        Self(authority.first_workspaces(MAX_SEARCHED_WORKSPACES).await.unwrap_or_default())
+
+        let others = authority.list_workspaces(&[], MAX_SEARCHED_WORKSPACES).await;
+        let mut others = others.unwrap_or_default();
+        others.retain(|other| found.iter().all(|one| one.id != other.id));
+        found.extend(others);
+        Self(found)
     }
 
     pub(crate) fn ids(&self) -> BTreeSet<String> {
@@ -64,11 +84,13 @@ impl WorkspaceNames {
     }
 
     /// Advice with the ids of the workspaces that have `text` as their name, if there are any.
+    /// It needs a [search](Self::search) for that text.
     pub(crate) fn suggest_ids(&self, text: &str) -> Option<String> {
         suggest_ids(text, &find_by_name(&self.0, text))
     }
 
     /// Describes the problem if a stop has, or may have, a name or a short id in place of an id.
+    /// It needs a [search](Self::search) for the stop's workspace.
     pub(crate) fn missed_workspace(&self, stop: &Stop) -> Option<String> {
         let typed = quoted(&stop.workspace_id);
         if let Some(advice) = self.suggest_ids(&stop.workspace_id) {
@@ -115,7 +137,7 @@ impl NameCache {
         let max_age = if may_be_new { MIN_CACHE_AGE } else { MAX_CACHE_AGE };
 
         if !id.is_empty() && self.read_time.is_none_or(|time| time.elapsed() > max_age) {
-            let read = authority.first_workspaces(MAX_SEARCHED_WORKSPACES);
+            let read = authority.list_workspaces(&[], MAX_SEARCHED_WORKSPACES);
             if let Ok(Ok(workspaces)) = timeout(REFRESH_TIMEOUT, read).await {
                 self.names = WorkspaceNames(workspaces);
             }
