@@ -8,6 +8,9 @@
 //!
 //! `make bench ARGS="-- review"` measures what a person does with 30,000 approvals: a JSON export,
 //! a search for the oldest, and a repeated view of its page. `BASELINE` adds another build.
+//!
+//! `make bench ARGS="-- search-by-id"` compares a search for a complete id among those approvals
+//! with the history's first page. The target is at most three times as long.
 
 #![allow(clippy::unwrap_used)]
 
@@ -44,6 +47,8 @@ const ROUNDS: usize = 5;
 
 const REVIEWED_APPROVALS: usize = 30_000;
 
+const SEARCH_ROUNDS: usize = 11;
+
 /// A server with its database and its inbox page.
 struct Site {
     bench: Bench,
@@ -66,15 +71,18 @@ async fn main() {
             review(name, &program).await;
         }
     }
+    if is_selected("search-by-id") {
+        for (name, program) in bench::builds() {
+            search_by_id(name, &program).await;
+        }
+    }
     if is_selected("history") {
         export_and_count(Path::new(CURRENT_BINARY)).await;
     }
 }
 
 async fn review(name: &str, program: &Path) {
-    let now = Timestamp::now();
-    let period = (now - SignedDuration::from_hours(24 * 80), now, REVIEWED_APPROVALS);
-    let site = Site::filled(program, &[period]).await;
+    let site = Site::for_review(program).await;
     for format in ["csv", "json"] {
         let Run { lines, client_peak_kib, .. } = site.run(&["list", "--output", format]).await;
         println!(
@@ -104,6 +112,33 @@ async fn review(name: &str, program: &Path) {
         }
     }
     println!("{name}: a repeated view loads {} bytes of HTML, and {uncached} more", html.len());
+}
+
+async fn search_by_id(name: &str, program: &Path) {
+    let site = Site::for_review(program).await;
+    let owner = site.bench.connect().await;
+
+    for (age, order) in [("newest", "DESC"), ("oldest", "ASC")] {
+        let query = format!(
+            "SELECT id::text FROM approval_authority.approvals AS a
+            WHERE a.namespace = 'default' ORDER BY a.id {order} LIMIT 1"
+        );
+        let id: String = owner.query_one(&query, &[]).await.unwrap().get(0);
+
+        let mut searches = Vec::new();
+        let mut first_pages = Vec::new();
+        for _ in 0..SEARCH_ROUNDS {
+            searches.push(site.time_to_load(&format!("/history?words={id}")).await);
+            first_pages.push(site.time_to_load("/history").await);
+        }
+
+        let search = percentile(&mut searches, 50).as_secs_f64() * 1e3;
+        let first_page = percentile(&mut first_pages, 50).as_secs_f64() * 1e3;
+        println!(
+            "{name}: a search for the {age} id / the first page: {:.2} ({search:.1} / {first_page:.1} ms)",
+            search / first_page
+        );
+    }
 }
 
 async fn export_and_count(program: &Path) {
@@ -171,6 +206,12 @@ async fn export_and_count(program: &Path) {
 }
 
 impl Site {
+    async fn for_review(program: &Path) -> Self {
+        let now = Timestamp::now();
+        let period = (now - SignedDuration::from_hours(24 * 80), now, REVIEWED_APPROVALS);
+        Self::filled(program, &[period]).await
+    }
+
     /// Each part has its start, its end and its number of approvals.
     async fn filled(program: &Path, parts: &[(Timestamp, Timestamp, usize)]) -> Self {
         let mut deployment = Deployment::default();
@@ -222,6 +263,12 @@ impl Site {
         }
         assert!(client.wait().await.unwrap().success());
         Run { cpu: cpu().saturating_sub(before), ..run }
+    }
+
+    async fn time_to_load(&self, path: &str) -> Duration {
+        let started = Instant::now();
+        self.inbox.text(path).await;
+        started.elapsed()
     }
 
     async fn download(&self) -> Run {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use approval_api::names::Namespace;
 use approval_core::error::Error;
 use approval_service::{
-    extension::{Page, auth::Caller},
+    extension::{BudgetUses, Page, auth::Caller},
     rpc::read::ApprovalQuery,
 };
-use uuid::Uuid;
+use uuid::{Uuid, fmt::Hyphenated};
 
 use crate::Inbox;
 
@@ -42,7 +42,10 @@ impl Inbox {
         size: usize,
     ) -> Result<Page, Error> {
         let HistoryQuery { filters, words, topic, before, oldest } = query;
-        let mut page = self.service.find(caller, namespace, filters.clone(), *before, size).await?;
+        let mut page = match self.search_by_id(caller, namespace, query).await? {
+            Some(page) => page,
+            None => self.service.find(caller, namespace, filters.clone(), *before, size).await?,
+        };
 
         if let Some(oldest) = *oldest {
             page.approvals.retain(|one| one.id() >= oldest);
@@ -88,4 +91,53 @@ impl Inbox {
         }
         Ok(found)
     }
+
+    /// The complete result of a search for the id of an approval or a budget use, without a scan.
+    /// `None` unless the caller may list such a row, because other UUIDs, such as a workspace's,
+    /// are ordinary words.
+    async fn search_by_id(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        query: &HistoryQuery,
+    ) -> Result<Option<Page>, Error> {
+        // A search that continues has already had its first batch.
+        let (Some(id), None) = (complete_id(&query.words), query.before) else { return Ok(None) };
+
+        let page = self.find_by_id(caller, namespace, query.filters.clone(), id).await?;
+        if has_rows(&page) {
+            return Ok(Some(page));
+        }
+
+        // If only the filters hide the row, the empty page is the result.
+        let all = ApprovalQuery { budget_uses: BudgetUses::Included, ..ApprovalQuery::default() };
+        let unfiltered = self.find_by_id(caller, namespace, all, id).await?;
+        Ok(if has_rows(&unfiltered) { Some(page) } else { None })
+    }
+
+    /// A last page with at most one row. It reads a list, so that the same roles and filters apply.
+    async fn find_by_id(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        filters: ApprovalQuery,
+        id: Uuid,
+    ) -> Result<Page, Error> {
+        let before = Uuid::from_u128(id.as_u128().saturating_add(1));
+        let mut page = self.service.find(caller, namespace, filters, Some(before), 1).await?;
+
+        page.approvals.retain(|one| one.id() == id);
+        page.uses.retain(|event| event.used.id == id);
+        page.rest = None;
+        Ok(page)
+    }
+}
+
+/// The id, if the words are nothing but one in its usual form.
+fn complete_id(words: &str) -> Option<Uuid> {
+    if words.len() == Hyphenated::LENGTH { Uuid::try_parse(words).ok() } else { None }
+}
+
+fn has_rows(page: &Page) -> bool {
+    !page.approvals.is_empty() || !page.uses.is_empty()
 }

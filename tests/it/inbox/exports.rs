@@ -112,7 +112,7 @@ async fn export_of_a_search_continues_after_batches_without_a_match() {
     let oldest: String = site.database.connect().await.query_one(query, &[]).await.unwrap().get(0);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
 
-    let exported = alice.download(&format!("/history.xlsx?words={oldest}")).await;
+    let exported = alice.download(&format!("/history.xlsx?words=%22{oldest}%22")).await;
 
     assert_eq!(workbook_ids(&exported), [oldest]);
 }
