@@ -58,6 +58,7 @@ pub struct Notifier {
     public_url: Option<PublicUrl>,
     has_passkeys: bool,
     has_review_button: bool,
+    chats: u32,
     draining: CancellationToken,
     /// Taken before the server accepts calls.
     start: Instant,
@@ -74,6 +75,13 @@ impl Notifier {
         has_passkeys: bool,
         draining: CancellationToken,
     ) -> Self {
+        let mut chats = 0;
+        for endpoint in groups.iter().flat_map(|group| &group.endpoints) {
+            if let Receiver::People(channel) = &endpoint.receiver {
+                chats += u32::from(channel.is_chat());
+            }
+        }
+
         Self {
             groups,
             delays,
@@ -82,6 +90,7 @@ impl Notifier {
             public_url,
             has_passkeys,
             has_review_button: false,
+            chats,
             draining,
             start: Instant::now(),
         }
@@ -165,6 +174,7 @@ impl Notifier {
             delays: self.delays,
             store: self.store.clone(),
             changed: self.store.changed_logs(),
+            chats: self.chats,
             policy: self.policy.clone(),
             public_url: self.public_url.clone(),
             has_passkeys: self.has_passkeys,

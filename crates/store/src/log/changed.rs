@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use approval_api::{names::Namespace, selector::Selector};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::{Store, StoreError, client::rows::Columns};
 
@@ -29,7 +29,10 @@ SELECT /* count_logs() */ count(*)::integer AS count FROM approval_authority.log
 
 /// The logs that one job still has to process.
 #[derive(Debug, Default)]
-pub struct ChangedLogs(Mutex<Changes>);
+pub struct ChangedLogs {
+    changes: Mutex<Changes>,
+    inserted: Notify,
+}
 
 #[derive(Debug, Default)]
 struct Changes {
@@ -40,16 +43,29 @@ struct Changes {
 
 impl ChangedLogs {
     pub fn insert(&self, namespace: &Namespace) {
-        let mut changes = self.0.lock();
+        let mut changes = self.changes.lock();
         changes.namespaces.insert(namespace.clone());
         if changes.namespaces.len() > MAX_CHANGED_LOGS {
             *changes = Changes::default();
         }
+        self.inserted.notify_one();
     }
 
     /// Makes the next round a sweep. Call it when wake-ups may have been lost, or a round failed.
     pub fn insert_all(&self) {
-        *self.0.lock() = Changes::default();
+        *self.changes.lock() = Changes::default();
+        self.inserted.notify_one();
+    }
+
+    /// Returns once a log was inserted since this last returned. Only one task may wait.
+    pub async fn until_inserted(&self) {
+        self.inserted.notified().await;
+    }
+
+    /// Whether a wanted log has changed since the last round, or any log may have.
+    pub fn may_contain(&self, is_wanted: impl Fn(&Namespace) -> bool) -> bool {
+        let changes = self.changes.lock();
+        changes.last_sweep.is_none() || changes.namespaces.iter().any(is_wanted)
     }
 
     /// The logs for the next round, possibly none. Reinsert any that the round does not finish.
@@ -58,7 +74,7 @@ impl ChangedLogs {
     }
 
     fn take_at(&self, now: Instant, sweep_interval: Duration) -> Selector<Namespace> {
-        let mut changes = self.0.lock();
+        let mut changes = self.changes.lock();
         let namespaces = mem::take(&mut changes.namespaces);
         if changes.last_sweep.is_some_and(|last| now < last + sweep_interval) {
             return Selector::Some(namespaces.into_iter().collect());
@@ -125,5 +141,21 @@ mod tests {
             changed.insert(&Namespace::parse(number.to_string()).unwrap());
         }
         assert_eq!(take(27), Selector::All);
+    }
+
+    #[test]
+    fn unwanted_log_is_no_change_unless_wake_ups_were_lost() {
+        let changed = ChangedLogs::default();
+        let wanted = Namespace::default_namespace();
+        changed.take_at(Instant::now(), MAX_SWEEP_INTERVAL);
+
+        changed.insert(&Namespace::parse("other").unwrap());
+        assert!(!changed.may_contain(|log| *log == wanted));
+
+        changed.insert(&wanted);
+        assert!(changed.may_contain(|log| *log == wanted));
+
+        changed.insert_all();
+        assert!(changed.may_contain(|_| false));
     }
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
 //! | `digest` | batches events into digests for people, or posts them through the Slack app |
+//! | `wake_ups` | wakes webhooks and chats when a log has new events |
 //! | `sections` | reads what a message says about each event |
 //! | `corrections` | follows up in chats, clears ntfy notifications, and updates Slack messages |
 //! | `stop_queue` | the order in which people are notified of stops |
@@ -51,6 +52,7 @@ mod schedule;
 mod sections;
 mod source;
 mod stop_queue;
+mod wake_ups;
 mod webhook_worker;
 
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
@@ -73,6 +75,8 @@ pub(super) struct EndpointWorker {
     pub(super) delays: Delays,
     pub(super) store: Deliveries,
     pub(super) changed: Arc<ChangedLogs>,
+    /// How many endpoints are chats. Each reads every event, so they share one rate of wake-ups.
+    pub(super) chats: u32,
     pub(super) policy: CurrentPolicy,
     pub(super) public_url: Option<PublicUrl>,
     /// Whether people sign in with passkeys, so that there can be new ones to announce.

@@ -87,6 +87,11 @@ impl Schedule {
         }
     }
 
+    /// Whether a namespace is queued, or its events are being sent.
+    pub(super) fn contains(&self, namespace: &Namespace) -> bool {
+        self.waiting_since.contains_key(namespace)
+    }
+
     /// Starts a turn, if the limits allow one. Retries alternate with first attempts.
     pub(super) fn start_turn(&mut self, now: Instant) -> Option<Backlog> {
         let is_recent = self.last_start.is_some_and(|last| now < last + PROBE_INTERVAL);

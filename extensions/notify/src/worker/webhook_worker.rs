@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     EndpointWorker, MAX_READ_SIZE,
     schedule::{PROBE_INTERVAL, Schedule, Turn, TurnEnd},
+    wake_ups::WakeUps,
 };
 use crate::{delivery::SendError, formats::webhook::Webhook};
 
@@ -32,7 +33,8 @@ struct Progress {
     schedule: Schedule,
     /// The events for the next turns. Each poll drops them, because they may have been erased.
     read_ahead: HashMap<Namespace, TailPage>,
-    /// Each poll saves these. After a crash, their events are sent again, with the same ids.
+    /// Each poll or wake-up saves these. After a crash, their events are sent again, with the same
+    /// ids.
     unsaved_cursors: HashMap<Namespace, (Position, Option<Retry>)>,
     /// Whether the polls have to look for retries.
     may_have_stuck_logs: bool,
@@ -86,14 +88,23 @@ impl EndpointWorker {
         let mut progress = Progress { may_have_stuck_logs: true, ..Default::default() };
         let mut turns = FuturesUnordered::new();
         let mut next_poll = Instant::now();
+        let mut wake_ups = WakeUps::new(&self.changed, 1);
+        let mut is_woken = false;
 
         while !self.draining.is_cancelled() {
-            if Instant::now() >= next_poll {
+            let is_poll_due = Instant::now() >= next_poll;
+            if mem::take(&mut is_woken) || is_poll_due {
                 // First, because a namespace that has caught up resumes from its saved cursor.
                 if !progress.save_cursors(&self.store, lease).await? {
                     return Ok(());
                 }
-                self.poll_logs(lease, &mut progress).await?;
+                for (namespace, cursor) in self.undelivered_logs(lease).await? {
+                    progress.schedule.insert(Backlog { namespace, cursor, failures: 0 });
+                }
+            }
+            if is_poll_due {
+                progress.read_ahead.clear();
+                self.poll_stuck_logs(lease, &mut progress).await?;
                 next_poll = Instant::now() + self.delays.poll_interval;
             }
 
@@ -109,6 +120,9 @@ impl EndpointWorker {
 
             tokio::select! {
                 Some(turn) = turns.next() => self.finish_turn(&mut progress, turn),
+                () = wake_ups.next(|log| self.needs_queueing(&progress.schedule, log)) => {
+                    is_woken = true;
+                }
                 () = sleep_until(next_poll) => {}
                 () = sleep(PROBE_INTERVAL), if progress.schedule.is_receiver_down() => {}
                 () = self.draining.cancelled() => {}
@@ -124,14 +138,18 @@ impl EndpointWorker {
         Ok(())
     }
 
-    /// Queues the namespaces that have new events, and those whose backoff is over.
-    async fn poll_logs(&self, lease: &EndpointLease, progress: &mut Progress) -> Result<(), Error> {
-        progress.read_ahead.clear();
-        let schedule = &mut progress.schedule;
-        for (namespace, cursor) in self.undelivered_logs(lease).await? {
-            schedule.insert(Backlog { namespace, cursor, failures: 0 });
-        }
+    /// A scheduled namespace gets its new events anyway, and a wake-up would pause its requests.
+    fn needs_queueing(&self, schedule: &Schedule, namespace: &Namespace) -> bool {
+        self.endpoint.namespaces.selects(namespace) && !schedule.contains(namespace)
+    }
 
+    /// Queues the namespaces whose backoff is over, and reports the oldest undelivered event.
+    async fn poll_stuck_logs(
+        &self,
+        lease: &EndpointLease,
+        progress: &mut Progress,
+    ) -> Result<(), Error> {
+        let schedule = &mut progress.schedule;
         let mut oldest = schedule.oldest_event_time();
         if progress.may_have_stuck_logs {
             match self.store.stuck_logs(lease, &self.endpoint.namespaces).await? {
@@ -216,7 +234,7 @@ impl EndpointWorker {
         progress.may_have_stuck_logs |= retry.is_some();
         progress.unsaved_cursors.insert(namespace.clone(), (turn.backlog.cursor, retry));
         match &turn.end {
-            // Polls ignored the events that were appended during the turn.
+            // Polls and wake-ups ignored the events that were appended during the turn.
             TurnEnd::CaughtUp => self.changed.insert(namespace),
             TurnEnd::HasMore => {}
             TurnEnd::Failed(failure) => self.report_failure(&turn, failure),

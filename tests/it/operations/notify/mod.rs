@@ -21,6 +21,7 @@ mod slack_app;
 mod subtrees;
 mod teams;
 mod tenants;
+mod wake_ups;
 
 /// An inbox page. Nobody logs in to it here.
 const INBOX: &str = "

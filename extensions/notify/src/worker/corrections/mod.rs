@@ -141,6 +141,11 @@ impl EndpointWorker {
                     Next::WhenRowsChange => {
                         let sweep_interval = POLLS_PER_SWEEP * self.delays.poll_interval;
                         let _ = timeout(sweep_interval, rows_changed.changed()).await;
+                        // A group's first verdict wakes the chat. The others must share its
+                        // follow-up, or they would wait for the whole message interval.
+                        if matches!(correction, Correction::FollowUps(_)) {
+                            sleep(self.delays.batch_window / 4).await;
+                        }
                     }
                 }
                 signals.until_at_most(max_activity).await;

@@ -30,6 +30,7 @@ use super::{
     corrections::{Activity, Due, Signals},
     source::{Source, reread_erased},
     stop_queue::StopQueue,
+    wake_ups::WakeUps,
 };
 use crate::{
     Delays,
@@ -219,6 +220,7 @@ impl EndpointWorker {
         let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
         let mut skips_stop = false;
+        let mut wake_ups = WakeUps::new(&self.changed, self.chats);
 
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest).await?;
@@ -277,7 +279,12 @@ impl EndpointWorker {
             self.report_oldest_event(&digest);
             let may_post_more = announced.is_some() && !digest.items.is_empty();
             if digest.stops.is_empty() && digest.unread.is_empty() && !may_post_more {
-                self.sleep_unless_draining(self.delays.poll_interval).await;
+                // Only chats are woken, because there can be an ntfy topic for every person.
+                let namespaces = &self.endpoint.namespaces;
+                tokio::select! {
+                    () = wake_ups.next(|log| namespaces.selects(log)), if channel.is_chat() => {}
+                    () = self.sleep_unless_draining(self.delays.poll_interval) => {}
+                }
             }
         }
         Ok(())

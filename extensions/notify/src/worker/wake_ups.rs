@@ -1,0 +1,59 @@
+//! Wakes a worker before its next poll when a log has new events.
+
+use std::time::Duration;
+
+use approval_api::names::Namespace;
+use approval_service::extension::deliveries::ChangedLogs;
+use tokio::time::{Instant, sleep_until};
+
+/// Each wake-up costs several statements, so the events of a busy log must share them.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) struct WakeUps<'a> {
+    changed: &'a ChangedLogs,
+    interval: Duration,
+    not_before: Instant,
+}
+
+impl<'a> WakeUps<'a> {
+    /// `workers` share one rate, so that together they load the database like a single worker.
+    pub(super) fn new(changed: &'a ChangedLogs, workers: u32) -> Self {
+        Self { changed, interval: MIN_INTERVAL * workers.max(1), not_before: Instant::now() }
+    }
+
+    /// Returns when a wanted log has changed. The first change after a quiet time is not delayed.
+    /// Cancelling this loses no change.
+    pub(super) async fn next(&mut self, is_wanted: impl Fn(&Namespace) -> bool) {
+        loop {
+            sleep_until(self.not_before).await;
+            self.changed.until_inserted().await;
+            self.not_before = Instant::now() + self.interval;
+            if self.changed.may_contain(&is_wanted) {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_change_of_a_burst_wakes_at_once() {
+        for workers in [1, 3] {
+            let changed = ChangedLogs::default();
+            let mut wake_ups = WakeUps::new(&changed, workers);
+            let start = Instant::now();
+
+            let mut intervals = Vec::new();
+            for _ in 0..3 {
+                changed.insert(&Namespace::default_namespace());
+                wake_ups.next(|_| true).await;
+                intervals.push(start.elapsed().as_millis() / MIN_INTERVAL.as_millis());
+            }
+
+            assert_eq!(intervals, [0, u128::from(workers), u128::from(2 * workers)]);
+        }
+    }
+}
