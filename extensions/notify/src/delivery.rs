@@ -10,8 +10,16 @@ use approval_service::{
 use backon::{BackoffBuilder, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url, header};
+use tokio::time::timeout;
 
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A longer response body costs more than a new connection.
+const MAX_DISCARDED_BYTES: usize = 64 * 1024;
+
+/// How long a response's body may take, while the next message waits. It is below the 40 ms of a
+/// delayed ACK, which some receivers add to every response on a reused connection.
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The longest delay, so that an endpoint gets its messages soon after it recovers.
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
@@ -138,7 +146,21 @@ impl fmt::Debug for ReceiverUrl {
 
 /// Sends a request, and [checks](check) its response.
 pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
-    check(&response_to(request).await?)
+    let response = response_to(request).await?;
+    let result = check(&response);
+    // Only the status counts. A slow or broken body just closes the connection.
+    let _ = timeout(DISCARD_TIMEOUT, discard_body(response)).await;
+    result
+}
+
+/// Reads a small body to its end, because only then can the connection be reused.
+async fn discard_body(mut response: Response) {
+    let mut bytes = 0;
+    while bytes <= MAX_DISCARDED_BYTES
+        && let Ok(Some(chunk)) = response.chunk().await
+    {
+        bytes += chunk.len();
+    }
 }
 
 pub(super) async fn response_to(request: RequestBuilder) -> Result<Response, SendError> {
@@ -225,9 +247,73 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    };
+
+    use tokio::{
+        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+        net::{TcpListener, TcpStream},
+    };
+
     use super::*;
 
     const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+    /// Sends requests to a receiver that answers each with 200 and `rest`, which begins with a
+    /// header. All must succeed. Returns the number of connections.
+    async fn connections_for(requests: usize, rest: &str) -> usize {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let response = format!("HTTP/1.1 200 OK\r\n{rest}");
+        let connections = Arc::new(AtomicUsize::new(0));
+        let accepted = connections.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                accepted.fetch_add(1, Ordering::SeqCst);
+                tokio::spawn(answer_all(stream, response.clone()));
+            }
+        });
+
+        let receiver = ReceiverUrl::parse(&url).unwrap();
+        for _ in 0..requests {
+            assert_eq!(send(receiver.put("")).await, Ok(()));
+        }
+        connections.load(Ordering::SeqCst)
+    }
+
+    async fn answer_all(mut stream: TcpStream, response: String) -> std::io::Result<()> {
+        let (reader, mut writer) = stream.split();
+        let mut lines = BufReader::new(reader).lines();
+        while let Some(line) = lines.next_line().await? {
+            if line.is_empty() {
+                writer.write_all(response.as_bytes()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn connection_is_reused_after_a_small_body() {
+        let chunks = "1\r\nx\r\n".repeat(5);
+        let rest = format!("transfer-encoding: chunked\r\n\r\n{chunks}0\r\n\r\n");
+        // A request can start before the previous connection is back in the pool.
+        let connections = connections_for(40, &rest).await;
+        assert!(connections <= 10, "{connections}");
+    }
+
+    #[tokio::test]
+    async fn large_stalled_or_invalid_body_closes_the_connection_but_is_a_success() {
+        let large = "x".repeat(64 * MAX_DISCARDED_BYTES);
+        for rest in [
+            format!("content-length: {}\r\n\r\n{large}", large.len()),
+            "content-length: 2\r\n\r\nx".to_owned(),
+            "transfer-encoding: chunked\r\n\r\ninvalid\r\n".to_owned(),
+        ] {
+            assert_eq!(connections_for(2, &rest).await, 2, "{rest:.40}");
+        }
+    }
 
     #[test]
     fn receiver_url_must_be_secure_and_is_never_printed() {
