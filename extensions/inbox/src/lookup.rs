@@ -150,9 +150,10 @@ impl Inbox {
         let Ok(found) = self.find_pending(user, search, None, "", |_| true).await else {
             return Queue::default();
         };
+        let is_partial = found.rest.is_some() || found.omitted > 0;
         let mut rows = self.pending_rows(user, found.approvals).await.unwrap_or_default();
         rows.retain(|row| row.card.buttons.is_mine());
-        Queue { rows: queue::rows(rows) }
+        Queue { rows: queue::rows(rows), is_partial }
     }
 
     /// An approval in full, and what the person can do with it.

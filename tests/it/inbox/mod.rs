@@ -32,6 +32,7 @@ mod recipes;
 mod revoked_before;
 mod search;
 mod sessions;
+mod sidebar;
 mod signing_in;
 mod stopping;
 mod stuck;

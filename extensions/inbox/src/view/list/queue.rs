@@ -17,6 +17,10 @@ const MAX_PREVIEWS: usize = 3;
 /// The maximum number of requests of a group that a page lists, and that one form decides.
 pub(crate) const MAX_GROUP_LINES: usize = 250;
 
+/// The maximum number of lines in the list beside a request. That request's own group can add as
+/// many again, so that a large group cannot push out the rows below it.
+const MAX_SIDEBAR_LINES: usize = 50;
+
 pub(crate) enum ListRow {
     One(Box<Row>),
     Several(Group),
@@ -94,10 +98,10 @@ impl Group {
         flagged.saturating_sub(self.lines(current).len())
     }
 
-    /// The requests to list beside the one with the id `current`: all, if it is in this group.
+    /// The requests to list beside the one with the id `current`. Its own group lists more.
     pub(crate) fn lines(&self, current: &str) -> Vec<&Row> {
         if self.rows.iter().any(|row| row.card.id == current) {
-            self.rows.iter().take(MAX_GROUP_LINES).collect()
+            self.rows.iter().take(MAX_SIDEBAR_LINES).collect()
         } else {
             self.previews()
         }
@@ -153,6 +157,13 @@ impl ListRow {
             Self::Several(group) => &group.rows,
         }
     }
+
+    fn line_count(&self) -> usize {
+        match self {
+            Self::One(_) => 1,
+            Self::Several(group) => 1 + group.previews().len(),
+        }
+    }
 }
 
 /// Groups sorted rows. A group takes the position of its first request.
@@ -164,9 +175,45 @@ pub(crate) fn rows(rows: Vec<Row>) -> Vec<ListRow> {
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) rows: Vec<ListRow>,
+    /// Whether some pending requests were not read, because they are too many or too large.
+    pub(crate) is_partial: bool,
 }
 
 impl Queue {
+    /// The first rows, which the sidebar lists.
+    pub(crate) fn listed(&self) -> &[ListRow] {
+        let mut lines = 0;
+        for (index, row) in self.rows.iter().enumerate() {
+            lines += row.line_count();
+            if lines > MAX_SIDEBAR_LINES {
+                return &self.rows[..index];
+            }
+        }
+        &self.rows
+    }
+
+    /// What the sidebar leaves out, so that its end is not taken for the end of the inbox.
+    pub(crate) fn unlisted_note(&self) -> Option<String> {
+        let rest = &self.rows[self.listed().len()..];
+        let unlisted: Vec<&Row> = rest.iter().flat_map(ListRow::requests).collect();
+        let count = match (unlisted.len(), self.is_partial) {
+            (0, false) => return None,
+            (0, true) => return Some("Some pending requests are not listed here.".to_owned()),
+            (count, false) => count.to_string(),
+            (count, true) => format!("at least {count}"),
+        };
+
+        let severe = unlisted.iter().filter(|row| row.card.is_severe()).count();
+        let flagged = unlisted.iter().filter(|row| !row.is_routine()).count() - severe;
+        let notable = match (severe, flagged) {
+            (0, 0) => String::new(),
+            (_, 0) => format!(", including {severe} of high severity"),
+            (0, _) => format!(", including {flagged} flagged"),
+            _ => format!(", including {severe} of high severity and {flagged} flagged"),
+        };
+        Some(format!("Not listed here: {count} more{notable}."))
+    }
+
     pub(crate) fn size(&self) -> usize {
         self.rows.iter().map(|row| row.requests().len()).sum()
     }
