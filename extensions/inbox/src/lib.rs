@@ -16,6 +16,7 @@
 //! | `routes` | the tables of routes |
 //! | `admission` | the turns and limits of each person |
 //! | `assets` | styles, scripts and icons |
+//! | `compression` | compresses a request's large parameters |
 //! | `form` | parses forms and query strings |
 
 use std::sync::Arc;
@@ -39,6 +40,7 @@ mod active_stops;
 mod admission;
 mod assets;
 pub mod auth;
+mod compression;
 pub mod config;
 mod form;
 mod handler_pool;

@@ -6,6 +6,7 @@ mod attacks;
 mod changed_requests;
 mod claimed_names;
 mod commands;
+mod compression;
 mod deciding;
 mod drafts;
 mod earlier;

@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     Inbox,
+    compression::accepts_gzip,
     form::{NamespaceField, Query},
     view::{
         approval::card::MAX_REVIEW_REQUESTS,
@@ -62,6 +63,7 @@ pub(crate) struct CurrentUser {
     pub(crate) session_hash: KeyHash,
     /// Whether a script fetches the page to update it.
     pub(crate) is_refresh: bool,
+    pub(crate) accepts_gzip: bool,
     /// The turns in which this request's page is built.
     pub(crate) turns: Share,
     /// See [`Inbox::group_update_link`].
@@ -249,6 +251,7 @@ impl CurrentUser {
             now,
             session_hash: key,
             is_refresh: !is_navigation(parts),
+            accepts_gzip: accepts_gzip(&parts.headers),
             turns,
             group_update_link: inbox.group_update_link(return_path(parts)),
             session,

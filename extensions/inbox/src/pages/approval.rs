@@ -24,6 +24,7 @@ use crate::{
         current_user::{CurrentUser, SignedIn},
         links::login_again_path,
     },
+    compression::render_with_parameters,
     view::{
         approval::card::Card,
         controls::{
@@ -142,7 +143,7 @@ pub(super) async fn render_page(
         receipt,
         queue,
     };
-    Ok(render(status, &page))
+    Ok(render_with_parameters(status, &page, user.accepts_gzip))
 }
 
 /// The [purposes](Draft::purpose) of the page's text fields.

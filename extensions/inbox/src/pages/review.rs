@@ -17,6 +17,7 @@ use super::RefusedForm;
 use crate::{
     Inbox,
     auth::{current_user::CurrentUser, links::login_again_path},
+    compression::render_with_parameters,
     form::Query,
     view::{
         approval::{
@@ -24,7 +25,7 @@ use crate::{
             status::own_approval_heading,
         },
         controls::{buttons::Buttons, decision::DecisionControls, draft::Draft},
-        layout::{Layout, Problem, redirect, render},
+        layout::{Layout, Problem, redirect},
         request::details::{FullRequest, OperationDetails},
         text,
     },
@@ -144,7 +145,7 @@ pub(super) async fn render_page(
     let _permit = inbox.service.limiter().total(Limit::Layouts).acquire().await;
     page.add_requests(requests, excluded, &rejected);
     page.finish(ids, draft);
-    Ok(render(StatusCode::OK, &page))
+    Ok(render_with_parameters(StatusCode::OK, &page, user.accepts_gzip))
 }
 
 impl ReviewPage {
