@@ -13,7 +13,7 @@ use approval_core::approval::{
 };
 use approval_routes::{GateRule, backend::Backend};
 
-use super::{Binding, Policy, Role, Rule, UnlistedActions};
+use super::{Binding, Policy, Role, Rule, UnlistedActions, named_approvers::NamedApprovers};
 
 /// The principals that some bindings name as approvers. `None` if groups are approvers, too.
 pub(super) fn named<'a>(
@@ -146,7 +146,9 @@ impl Policy {
         let listed = self.actions().iter().map(|(action, rule)| (Some(action), rule));
         let gates_others = self.unlisted_actions() == UnlistedActions::Gate;
         let gated = listed.chain(gates_others.then_some((None, self.defaults())));
-        let needs_all = gated.filter(|(action, rule)| self.needs_all_approvers(*action, rule));
+        let approvers = NamedApprovers::new(self.bindings(), self.people());
+        let needs_all =
+            gated.filter(|(action, rule)| self.needs_all_approvers(&approvers, *action, rule));
         needs_all.map(|(action, rule)| (action, rule.approvals_required)).collect()
     }
 
@@ -227,11 +229,16 @@ impl Policy {
     }
 
     /// Whether the quorum needs every named approver, although one of them may be the requester.
-    fn needs_all_approvers(&self, action: Option<&Action>, rule: &Rule) -> bool {
-        let bindings = self.bindings().iter().filter(|binding| binding.decides(action));
-        let Some(approvers) = named(bindings, self.people()) else { return false };
+    fn needs_all_approvers(
+        &self,
+        all: &NamedApprovers<'_>,
+        action: Option<&Action>,
+        rule: &Rule,
+    ) -> bool {
+        let required = rule.approvals_required as usize;
+        let Some(approvers) = all.if_fewer_than(required + 1, action) else { return false };
         // With `self_approval`, only the calling principal cannot approve.
-        self.people().count(&approvers) == rule.approvals_required as usize
+        self.people().count(&approvers) == required
             && (!rule.self_approval || approvers.iter().any(|one| self.may_request(one)))
     }
 

@@ -130,6 +130,12 @@ impl Policy {
         found
     }
 
+    /// The bindings that name a group without placeholders.
+    pub(super) fn bindings_of_group(&self, group: &Principal) -> Vec<&Binding> {
+        let indices = self.binding_index.by_group.get(group).into_iter().flatten();
+        indices.map(|at| &self.bindings[*at]).collect()
+    }
+
     /// Whether any group of an issuer may approve a request. `path` is its workspace and the
     /// ancestors.
     pub(super) fn has_approver_group(

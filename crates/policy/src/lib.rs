@@ -38,6 +38,7 @@ mod group_pattern;
 mod lapses;
 pub mod lint;
 mod money;
+mod named_approvers;
 pub mod parse;
 pub mod proxy_config;
 mod refusal;

@@ -20,8 +20,8 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Binding, Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
-    refusal::RefusalTable, severity::Severity, title::Title,
+    Confirmation, Policy, Role, Rule, UnlistedActions, condition::FieldTypes,
+    named_approvers::NamedApprovers, refusal::RefusalTable, severity::Severity, title::Title,
 };
 use crate::parse::document::{self, FileError, FileErrors};
 
@@ -160,11 +160,12 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     // A policy without approvers may be unfinished.
     let has_approvers = bindings.iter().any(|binding| binding.role == Role::Approver);
     if approvers_are_known && has_approvers {
+        let approvers = NamedApprovers::new(&bindings, &people);
         for (name, rule) in &actions {
-            check_enough_approvers(Some(name), rule, &bindings, &people, &mut errors);
+            check_enough_approvers(Some(name), rule, &approvers, &people, &mut errors);
         }
         if unlisted == UnlistedActions::Gate {
-            check_enough_approvers(None, &defaults, &bindings, &people, &mut errors);
+            check_enough_approvers(None, &defaults, &approvers, &people, &mut errors);
         }
     }
 
@@ -207,25 +208,20 @@ fn check_defaults(defaults: &Rule, errors: &mut FileErrors) {
 fn check_enough_approvers(
     name: Option<&Spanned<Action>>,
     rule: &Rule,
-    bindings: &[Binding],
+    approvers: &NamedApprovers<'_>,
     people: &People,
     errors: &mut FileErrors,
 ) {
     let required = rule.approvals_required;
     let action = name.map(Spanned::get_ref);
-    let approvers = bindings.iter().filter(|binding| binding.decides(action));
+    let Some(too_few) = approvers.if_fewer_than(required as usize, action) else { return };
 
-    match approvers::named(approvers, people).map(|named| people.count(&named)) {
-        Some(named) if named < required as usize => {
-            let action = name.map_or("unlisted actions", |name| name.get_ref().as_str());
-            let message = format!(
-                "{action}: approvals_required is {required}, but the number of named approvers \
-                 is {named}"
-            );
-            errors.add(&name.map_or(WHOLE_FILE, Spanned::span), message);
-        }
-        Some(_) | None => {}
-    }
+    let action = action.map_or("unlisted actions", Action::as_str);
+    let named = people.count(&too_few);
+    let message = format!(
+        "{action}: approvals_required is {required}, but the number of named approvers is {named}"
+    );
+    errors.add(&name.map_or(WHOLE_FILE, Spanned::span), message);
 }
 
 /// Runs first, because the keys of another version would be reported as typos.

@@ -1,6 +1,6 @@
 //! Warnings about a valid policy, with their lines.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use approval_api::names::Principal;
 
@@ -76,17 +76,16 @@ pub fn unbound_groups(text: &str, policy: &Policy) -> Vec<FileError> {
 
     let mut warnings = FileErrors::of(text);
     let mut reported = BTreeSet::new();
+    let mut by_group = HashMap::new();
     for (action, table) in tables {
         let Some(groups) = table.approvers_from.as_ref().or(file.defaults.approvers_from.as_ref())
         else {
             continue;
         };
         for group in groups.get_ref() {
-            let is_bound = policy.bindings().iter().any(|binding| {
-                binding.role == Role::Approver
-                    && binding.decides(action)
-                    && names_group(binding, group)
-            });
+            let bindings = by_group.entry(group).or_insert_with(|| bindings_naming(policy, group));
+            let is_bound =
+                bindings.iter().any(|one| one.role == Role::Approver && one.decides(action));
             // Many actions can inherit one list from `[defaults]`.
             if !is_bound && reported.insert((groups.span().start, group)) {
                 let action = action.map_or("unlisted actions", |action| action.as_str());
@@ -102,16 +101,17 @@ pub fn unbound_groups(text: &str, policy: &Policy) -> Vec<FileError> {
     warnings.finish().err().unwrap_or_default()
 }
 
-/// Whether a binding names a required group. For a group with `{namespace}`, it may also name that
+/// The bindings that name a required group. For a group with `{namespace}`, they may also name that
 /// group in one namespace.
-fn names_group(binding: &Binding, required: &Principal) -> bool {
-    match GroupPattern::parse(required) {
-        Ok(Some(pattern)) => {
-            binding.patterns.contains(&pattern)
-                || binding.groups.iter().any(|group| pattern.captures(group).is_some())
-        }
-        Ok(None) | Err(_) => binding.groups.contains(required),
-    }
+fn bindings_naming<'a>(policy: &'a Policy, required: &Principal) -> Vec<&'a Binding> {
+    let Ok(Some(pattern)) = GroupPattern::parse(required) else {
+        return policy.bindings_of_group(required);
+    };
+    let naming = policy.bindings().iter().filter(|binding| {
+        binding.patterns.contains(&pattern)
+            || binding.groups.iter().any(|group| pattern.captures(group).is_some())
+    });
+    naming.collect()
 }
 
 #[cfg(test)]
