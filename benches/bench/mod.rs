@@ -127,6 +127,7 @@ pub mod place;
 pub mod relay;
 pub mod resources;
 pub mod simple;
+pub mod table;
 
 /// Whether a part was asked for: `make bench ARGS="-- catch-up"` runs that alone; without a name
 /// all are run.

@@ -11,10 +11,9 @@ mod delivery;
 mod import;
 mod reads;
 mod stops;
-mod table;
 mod workspace_commands;
 
-use table::Table;
+use bench::table::{self, Table};
 
 #[tokio::main]
 async fn main() {

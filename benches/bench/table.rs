@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::bench::{CURRENT_BINARY, is_selected};
+use super::{CURRENT_BINARY, is_selected, path_from_env};
 
 /// One build's result for one kind of work.
 pub struct Row {
@@ -35,7 +35,7 @@ pub struct Table {
 impl Table {
     /// Prints the header.
     pub fn start() -> Self {
-        let baseline = crate::bench::path_from_env("BASELINE");
+        let baseline = path_from_env("BASELINE");
         match baseline {
             Some(_) => println!("| work | baseline | this build |\n|---|---|---|"),
             None => println!("| work | this build |\n|---|---|"),

@@ -1,0 +1,103 @@
+//! The size and the time of a request's page, for a browser that accepts gzip.
+
+use std::{ops::Range, path::Path, time::Instant};
+
+use approval_api::digest::Context;
+use approval_client::proto::{RequireApprovalRequest, context::object};
+use futures_util::{StreamExt, stream};
+
+use crate::bench::{Bench, Caller, Deployment, contexts, inbox::Inbox, percentile, table::Row};
+
+const LOADS: usize = 9;
+
+struct Page {
+    kilobytes: f64,
+    median_ms: f64,
+}
+
+pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
+    let (bench, inbox) = start(program).await;
+    let backend = bench.caller("backend").await;
+    let path = ask(&backend, request(0)).await;
+
+    ask_all(&backend, 1..11).await;
+    let few = load(&inbox, &path).await;
+    ask_all(&backend, 11..1_001).await;
+    let many = load(&inbox, &path).await;
+
+    let work = "a request's page with 1,000 others pending / with 10";
+    vec![
+        Row::ratio(&format!("{work}: size"), many.kilobytes, few.kilobytes, "KB"),
+        Row::ratio(&format!("{work}: server time"), many.median_ms, few.median_ms, "ms"),
+    ]
+}
+
+pub async fn measure_large_page(program: &Path) -> Vec<Row> {
+    let (bench, inbox) = start(program).await;
+    let backend = bench.caller("backend").await;
+
+    let mut rows = Vec::new();
+    for (number, name, value) in [
+        (1, "a Terraform plan", contexts::terraform_plan(0)),
+        (2, "250 manifests", contexts::manifests(0)),
+        (3, "30,000 digits", contexts::digits(0, 1)),
+    ] {
+        let context = Context::new(value.as_object().unwrap().clone()).unwrap();
+        let call =
+            RequireApprovalRequest { context: Some(object(&context).unwrap()), ..request(number) };
+        let page = load(&inbox, &ask(&backend, call).await).await;
+
+        let context_kilobytes = context.as_str().len() as f64 / 1e3;
+        let work = format!("the page of {name}");
+        let size = format!("{work} on the wire / its context");
+        rows.push(Row::ratio(&size, page.kilobytes, context_kilobytes, "KB"));
+        rows.push(Row::value(&format!("{work}: server time"), page.median_ms, "ms"));
+    }
+    rows
+}
+
+async fn start(program: &Path) -> (Bench, Inbox) {
+    let mut deployment = Deployment::default();
+    let inbox = Inbox::add_to(&mut deployment);
+    let bench = Bench::deploy(program, &deployment).await;
+    inbox.sign_in(&bench).await;
+    (bench, inbox)
+}
+
+/// Each is for another person, so that each gets its own row instead of joining a group.
+fn request(number: usize) -> RequireApprovalRequest {
+    RequireApprovalRequest {
+        workspace_id: format!("w{number}"),
+        action: "delete_workspace".to_owned(),
+        on_behalf_of: format!("agent-{number}"),
+        reason: "nobody has used it since May".to_owned(),
+        ..Default::default()
+    }
+}
+
+/// Returns the path of the request's page.
+async fn ask(backend: &Caller, call: RequireApprovalRequest) -> String {
+    let held = backend.0.clone().require_approval(call).await.unwrap().into_inner();
+    format!("/approvals/{}", held.approval.unwrap().id)
+}
+
+async fn ask_all(backend: &Caller, numbers: Range<usize>) {
+    let calls = stream::iter(numbers).map(|number| ask(backend, request(number)));
+    calls.buffer_unordered(64).count().await;
+}
+
+async fn load(inbox: &Inbox, path: &str) -> Page {
+    let mut bytes = 0;
+    let mut times = Vec::new();
+    for _ in 0..LOADS {
+        let start = Instant::now();
+        // This client does not decompress.
+        let response = inbox.request(path).header("accept-encoding", "gzip").send().await.unwrap();
+        bytes = response.error_for_status().unwrap().bytes().await.unwrap().len();
+        times.push(start.elapsed());
+    }
+    Page {
+        kilobytes: bytes as f64 / 1e3,
+        median_ms: percentile(&mut times, 50).as_secs_f64() * 1e3,
+    }
+}
