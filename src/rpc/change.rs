@@ -1,7 +1,7 @@
 //! Calls that change an existing approval: they check the caller, and pass a command to the
 //! executor. `Decide` is in [`super::decide`].
 
-use std::sync::Arc;
+use std::{slice, sync::Arc};
 
 use approval_api::{
     names::{Namespace, Text},
@@ -14,7 +14,7 @@ use approval_core::{
 use approval_engine::{
     attempt::{Attempt, RetryCause},
     auth::{
-        Caller,
+        Caller, ReadScope,
         permissions::{READERS_AND_REQUESTER, Rpc},
     },
 };
@@ -158,12 +158,13 @@ impl ApprovalService {
             return Err(Error::NotAnApprover);
         }
 
+        let approves = matches!(command, Command::Decide { decision: Decision::Approve, .. });
         let mut permissions = caller.command_permissions(namespace);
         if permissions.has_scope_check() {
             // Check that the caller may see the approval before the executor takes any lock.
             // Otherwise an unauthorised caller could lock other people's approvals, or create the
             // event log of a namespace.
-            self.read_in_scope(&caller, namespace, id).await?;
+            self.check_visible(&caller, namespace, id, approves).await?;
         }
 
         // An approving verdict must not be recorded if the policy has become stricter since the
@@ -171,7 +172,7 @@ impl ApprovalService {
         // `TermsUnchecked` if that may be so. Only then do we read the request and compare.
         if last_cause == Some(RetryCause::TermsUnchecked) {
             self.check_current_terms(&caller, namespace, id).await?;
-        } else if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
+        } else if approves {
             permissions = permissions.with_terms_check(caller.policy().clone());
         }
 
@@ -186,6 +187,35 @@ impl ApprovalService {
             }
             Attempt::Again(cause) => Ok(Attempt::Again(cause)),
         }
+    }
+
+    /// Fails as [`Self::read_in_scope`] does, but usually needs no read of its own if this server
+    /// has recently changed the approval. `approves` is set for an approving verdict.
+    async fn check_visible(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        approves: bool,
+    ) -> Result<(), Error> {
+        let read_scope = caller.calling(Rpc::GetApproval).read_scope(namespace);
+        if let Some(ReadScope { scope, requested_by }) = read_scope
+            && let Some(operation) = self.executor.recent_operation(namespace, id)
+        {
+            let workspace = &operation.workspace_id;
+            let is_own = requested_by.as_ref() == Some(&operation.requested_by);
+            if is_own || scope.covers(slice::from_ref(workspace)) {
+                return Ok(());
+            }
+
+            // The workspace may have moved, so its ancestors are read. Calls to the gate share this
+            // read, so a denial or a revocation must not use it: the requester could delay them.
+            if approves {
+                let path = self.store.placement(namespace, workspace).await?.path;
+                return if scope.covers(&path) { Ok(()) } else { Err(Error::ApprovalNotFound) };
+            }
+        }
+        self.read_in_scope(caller, namespace, id).await.map(drop)
     }
 
     /// Fails if the policy now refuses a pending request, or sets stricter terms for it. This needs

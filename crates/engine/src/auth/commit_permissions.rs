@@ -3,12 +3,15 @@
 
 use std::sync::Arc;
 
-use approval_api::names::{Namespace, WorkspaceId};
+use approval_api::{
+    names::{Namespace, WorkspaceId},
+    selector::Selector,
+};
 use approval_core::{
     approval::{Approval, Request, people::People},
     error::Error,
 };
-use approval_policy::Policy;
+use approval_policy::{Policy, Role};
 use jiff::Timestamp;
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -43,12 +46,24 @@ impl Commits {
 pub(crate) struct ScopeCheck {
     /// Holds the grants of the call, and the bindings that they apply to.
     caller: Box<Caller>,
+    /// Whether the caller has a role in a subtree. If not, [`Self::check`] ignores its `path`.
+    pub(crate) needs_path: bool,
 }
 
 impl ScopeCheck {
     /// `None` if the caller may run the command on every approval, as most approvers may.
     fn of(caller: &Caller, namespace: &Namespace) -> Option<Self> {
-        (!caller.is_allowed_for_all(namespace)).then(|| Self { caller: Box::new(caller.clone()) })
+        if caller.is_allowed_for_all(namespace) {
+            return None;
+        }
+
+        // A requester's commands apply to its own approvals, in whichever workspace they are.
+        let needs_path = caller.bindings().any(|binding| {
+            binding.role != Role::Requester
+                && binding.namespaces.selects(namespace)
+                && matches!(binding.workspaces, Selector::Some(_))
+        });
+        Some(Self { caller: Box::new(caller.clone()), needs_path })
     }
 
     /// Checks that the caller may run the command on this approval. `path` is the approval's

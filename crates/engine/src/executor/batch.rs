@@ -170,7 +170,7 @@ struct Ended {
 
 /// Decides all jobs in one transaction.
 async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended, StoreError> {
-    let Shared { store, seen, .. } = shared;
+    let Shared { store, seen, recent, .. } = shared;
     let (tx, mut reads) = lock_and_read(store, jobs, lane).await?;
     tx.read_paths(&needing_paths(jobs, &reads), &mut reads).await?;
     let heads = reads.heads.clone();
@@ -204,6 +204,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
 
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
+        recent.record(&event.approval);
         if event.kind == EventKind::Approved {
             let request = &event.approval.request;
             seen.forget(&request.namespace, &request.operation);

@@ -164,7 +164,8 @@ impl Job {
 
     /// Whether it depends on the ancestors of the approval's workspace.
     pub(super) fn needs_path(&self) -> bool {
-        self.is_deadline() || self.permissions.scope_check.is_some()
+        self.is_deadline()
+            || self.permissions.scope_check.as_ref().is_some_and(|check| check.needs_path)
     }
 
     /// Whether it expires or escalates an approval.

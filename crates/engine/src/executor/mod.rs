@@ -27,7 +27,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{
-        ApprovalView, EventKind,
+        ApprovalView, EventKind, OperationKey,
         gate::{GateOutcome, Require},
         transition::Command,
     },
@@ -50,6 +50,7 @@ mod in_doubt;
 mod job;
 mod lookup;
 mod queue;
+mod recent_approvals;
 mod removals;
 mod scheduling;
 mod seen_operations;
@@ -58,6 +59,7 @@ mod tree;
 
 use job::{Effect, Job, Reply, Task, abandoned};
 use queue::{ExpectedCallers, Lane, Queues};
+use recent_approvals::RecentApprovals;
 use scheduling::{LargeCalls, Scheduler};
 use seen_operations::SeenOperations;
 
@@ -89,6 +91,7 @@ struct Shared {
     lookups: Queues<Job>,
     commits: Queues<Job>,
     seen: SeenOperations,
+    recent: RecentApprovals,
     /// The namespaces whose log could not be locked at the last attempt. Their jobs stay out of the
     /// shared lane until a batch in their own lane gets the lock, so they delay the other
     /// namespaces only once.
@@ -114,6 +117,7 @@ impl Executor {
                 lookups,
                 commits,
                 seen,
+                recent: RecentApprovals::default(),
                 stuck_logs: Mutex::default(),
                 tree_changes,
                 adopting_history: Default::default(),
@@ -184,7 +188,19 @@ impl Executor {
         let never_cancelled = CancellationToken::new();
         let call_state = permissions.call.clone();
         self.shared.queue_for_batch(job(namespace.clone(), task, permissions, never_cancelled));
-        received(result.await, &call_state)
+
+        let outcome = received(result.await, &call_state);
+        if matches!(outcome, Err(Error::ApprovalNotFound)) {
+            // The approval may have been erased or deleted since this server changed it.
+            self.shared.recent.forget(&(namespace.clone(), id));
+        }
+        outcome
+    }
+
+    /// The operation of an approval that this server has recently changed. It reads nothing, so
+    /// `None` does not mean that the approval is missing.
+    pub fn recent_operation(&self, namespace: &Namespace, id: Uuid) -> Option<OperationKey> {
+        self.shared.recent.operation(&(namespace.clone(), id))
     }
 
     /// Runs a command that the service itself has issued. A policy reload is returned as an error

@@ -20,6 +20,7 @@ use crate::{
 };
 
 mod hidden_approvals;
+mod hidden_locks;
 mod matrix;
 mod policy_text;
 mod stuck_tenant;

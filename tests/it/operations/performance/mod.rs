@@ -1,6 +1,7 @@
 //! Performance does not depend on how much is stored: calls read no more than they need.
 
 mod budget_totals;
+mod cycle;
 mod entropy;
 mod labels;
 mod lists;

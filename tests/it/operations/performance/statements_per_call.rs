@@ -4,7 +4,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use approval_api::names::WorkspaceId;
-use approval_client::proto::ListApprovalsRequest;
+use approval_client::proto::{ListApprovalsRequest, OperationResult};
 use approval_core::approval::{Operation, gate::GateOutcome};
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use futures_util::future::join_all;
@@ -140,6 +140,9 @@ async fn statements_per_call_do_not_regress() {
     backend.require("w1", "delete_workspace").await;
     let consumed = [&[BEGIN, LOCK_LOGS][..], &inputs, &changed].concat();
     assert_eq!(statements.since().await, consumed, "this server has seen the approval");
+
+    backend.report(&held, OperationResult::Succeeded, "").await.unwrap();
+    assert_eq!(statements.since().await, decided, "this server knows the approval's requester");
 
     let held = backend.require_pending_id("w2", "delete_workspace").await;
     alice.approve(&held).await;
