@@ -178,6 +178,12 @@ impl ApprovalService {
 
         match self.executor.command(namespace, id, command, permissions).await? {
             Attempt::Done(changed) => {
+                // The executor answers only after a confirmed commit. A woken call still has to
+                // consume the approval in a batch of its own.
+                if changed.state() == State::Approved {
+                    self.feed.notify_approved(&changed);
+                }
+
                 let mut approval =
                     convert::approval(&changed, &changed.annotations, caller.policy())?;
                 if approval.requested_by == caller.principal().as_str() {

@@ -58,7 +58,7 @@ impl WaitingCall<'_> {
             tokio::select! {
                 biased;
                 () = &mut stop_waiting => break,
-                () = waiter.wake() => {}
+                () = waiter.wake(joined.id()) => {}
                 () = sleep_until(self.until) => break,
             }
 

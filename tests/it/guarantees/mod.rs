@@ -20,4 +20,4 @@ mod patroni;
 mod removed_approvers;
 mod revocations;
 mod stricter_policy;
-mod support;
+pub mod support;

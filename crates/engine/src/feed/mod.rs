@@ -13,7 +13,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-use approval_core::approval::Operation;
+use approval_core::approval::{Approval, Operation};
 use approval_runtime::{restart::restart_on_panic, telemetry::metrics::METRICS};
 use approval_store::{Store, log::Position};
 use parking_lot::Mutex;
@@ -95,6 +95,14 @@ impl Feed {
     /// Waits for the decision on an operation, from now on.
     pub fn wait_for(&self, namespace: &Namespace, operation: &Operation) -> Waiter {
         Waiter::new(self.tail(namespace), operation)
+    }
+
+    /// Wakes the calls that wait for a request, without a read of the log. The commit that approved
+    /// the request must be confirmed.
+    pub fn notify_approved(&self, approval: &Approval) {
+        if let Some(tail) = self.existing_tail(&approval.request.namespace) {
+            tail.waiting.notify_approved(approval);
+        }
     }
 
     fn tail(&self, namespace: &Namespace) -> Arc<Tail> {

@@ -7,7 +7,7 @@ use approval_core::approval::{Approval, Operation, OperationKey};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{tail::Tail, waiting::Closed};
+use super::{tail::Tail, waiting::Changes};
 
 /// A waiting call. It holds no connection and runs no queries.
 pub struct Waiter {
@@ -16,7 +16,9 @@ pub struct Waiter {
     operation: OperationKey,
     request_hash: RequestHash,
     /// Taken out when this is dropped.
-    woken: Option<watch::Receiver<Closed>>,
+    woken: Option<watch::Receiver<Changes>>,
+    /// The last value of [`Changes::count`] that the call has acted on.
+    seen_count: u64,
 }
 
 impl Waiter {
@@ -29,10 +31,11 @@ impl Waiter {
                 .entry(request_hash)
                 .or_default()
                 .entry(operation.clone())
-                .or_insert_with(|| watch::Sender::new(Closed::default()))
+                .or_insert_with(|| watch::Sender::new(Changes::default()))
                 .subscribe()
         };
-        Self { tail, operation, request_hash, woken: Some(woken) }
+        let seen_count = woken.borrow().count;
+        Self { tail, operation, request_hash, woken: Some(woken), seen_count }
     }
 
     /// Waits until the tailer has found the log's end. From then on, no event is missed.
@@ -42,7 +45,7 @@ impl Waiter {
         // This waiter holds the sender, so the channel never closes.
         let _ = self.tail.reads.subscribe().wait_for(|reads| reads.completed > 0).await;
         if let Some(woken) = &mut self.woken {
-            woken.mark_unchanged();
+            self.seen_count = woken.borrow_and_update().count;
         }
     }
 
@@ -56,16 +59,20 @@ impl Waiter {
         self.woken.as_ref()?.borrow().denied.clone().filter(|denied| denied.id() == approval)
     }
 
-    /// Waits for a change since this waiter was created, or since the last return.
-    pub async fn wake(&mut self) {
-        let changed = match &mut self.woken {
-            Some(woken) => woken.changed().await.is_ok(),
-            None => false,
-        };
-        if !changed {
-            // The last waiter removes the sender.
-            std::future::pending::<()>().await;
+    /// Waits for a change since this waiter was created, or since the last return. `joined` is the
+    /// pending request in the gate's latest answer. Cancel safe.
+    pub async fn wake(&mut self, joined: Uuid) {
+        if let Some(woken) = &mut self.woken {
+            while woken.changed().await.is_ok() {
+                let changes = woken.borrow_and_update();
+                if changes.count != self.seen_count || changes.approved.contains(&joined) {
+                    self.seen_count = changes.count;
+                    return;
+                }
+            }
         }
+        // The last waiter removes the sender.
+        std::future::pending::<()>().await;
     }
 }
 
@@ -87,8 +94,73 @@ impl Drop for Waiter {
 #[cfg(test)]
 mod tests {
     use approval_api::names::Namespace;
+    use approval_core::approval::{Event, EventKind, State};
+    use futures_util::FutureExt;
 
     use super::*;
+
+    const FIRST: Uuid = Uuid::from_u128(1);
+    const SECOND: Uuid = Uuid::from_u128(2);
+
+    fn event(id: Uuid, kind: EventKind, state: State) -> Event {
+        let approval = Approval::example_in(state).with_request(|request| request.id = id);
+        Event {
+            kind,
+            workspace_id: approval.request.operation.workspace_id.clone(),
+            time: approval.request.create_time,
+            approval,
+            actor: None,
+            actor_alias: None,
+            note: None,
+            passkeys: Vec::new(),
+        }
+    }
+
+    fn start_waiting() -> (Arc<Tail>, Waiter) {
+        let tail = Arc::new(Tail::new(Namespace::default_namespace()));
+        let waiter = Waiter::new(tail.clone(), &Operation::example());
+        (tail, waiter)
+    }
+
+    fn is_woken(waiter: &mut Waiter, joined: Uuid) -> bool {
+        waiter.wake(joined).now_or_never().is_some()
+    }
+
+    /// Another call has consumed the approval, so this one has made a second request.
+    #[test]
+    fn approval_that_arrives_twice_wakes_a_call_once() {
+        let (tail, mut waiter) = start_waiting();
+        let approved = event(FIRST, EventKind::Approved, State::Approved);
+
+        tail.waiting.notify_approved(&approved.approval);
+        assert!(is_woken(&mut waiter, FIRST));
+
+        tail.waiting.notify(&approved);
+        assert!(!is_woken(&mut waiter, SECOND));
+    }
+
+    #[test]
+    fn approval_of_a_later_request_does_not_overtake_a_withdrawal() {
+        let (tail, mut waiter) = start_waiting();
+
+        tail.waiting.notify_approved(&event(SECOND, EventKind::Approved, State::Approved).approval);
+        assert!(!is_woken(&mut waiter, FIRST));
+
+        tail.waiting.notify(&event(FIRST, EventKind::Withdrawn, State::Withdrawn));
+        assert!(is_woken(&mut waiter, FIRST));
+        assert!(waiter.was_withdrawn(FIRST));
+    }
+
+    #[test]
+    fn approval_is_not_hidden_by_that_of_a_later_request() {
+        let (tail, mut waiter) = start_waiting();
+
+        for id in [FIRST, SECOND] {
+            tail.waiting.notify(&event(id, EventKind::Approved, State::Approved));
+        }
+
+        assert!(is_woken(&mut waiter, FIRST));
+    }
 
     #[test]
     fn dropped_waiters_are_unregistered() {

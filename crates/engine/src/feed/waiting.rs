@@ -1,4 +1,9 @@
 //! Wakes waiting calls when their approval changes.
+//!
+//! Changes come from the log, in order. If this server has approved a request, that change also
+//! comes directly, so it arrives twice and can overtake earlier events. It therefore wakes only the
+//! calls that have joined that request. A call that has joined an earlier request is woken by the
+//! event that closed it.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -14,21 +19,25 @@ use uuid::Uuid;
 #[derive(Default)]
 pub(super) struct Waiters {
     pub(super) by_request:
-        Mutex<HashMap<RequestHash, HashMap<OperationKey, watch::Sender<Closed>>>>,
+        Mutex<HashMap<RequestHash, HashMap<OperationKey, watch::Sender<Changes>>>>,
 }
 
-/// The closed approvals of one operation that the gate would not report to a waiting call.
+/// What has happened to the approvals of one operation while calls were waiting.
 #[derive(Default)]
-pub(super) struct Closed {
-    /// The latest withdrawn and revoked ones, newest last.
+pub(super) struct Changes {
+    /// Counts the changes that wake every call, whichever request it has joined.
+    pub(super) count: u64,
+    /// The latest approved requests, newest last. Each wakes only the calls that have joined it.
+    pub(super) approved: VecDeque<Uuid>,
+    /// The latest withdrawn and revoked approvals, newest last. The gate would not report them.
     pub(super) withdrawn: VecDeque<Uuid>,
-    /// The latest one that was denied without a cooldown.
+    /// The latest approval that was denied without a cooldown. The gate would not report it either.
     pub(super) denied: Option<Approval>,
 }
 
-/// How many withdrawn and revoked approvals are remembered. Each wakes every waiting call, which
-/// then checks its own.
-const MAX_WITHDRAWN_IDS: usize = 64;
+/// How many ids each list of [`Changes`] keeps. Every waiting call checks the lists after each new
+/// id.
+const MAX_REMEMBERED_IDS: usize = 64;
 
 /// The effect of an event on a call that has joined a pending approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +45,9 @@ enum WakeReason {
     Nothing,
     /// The operation was denied, possibly for another requester: ask the gate again.
     Denied,
-    /// The request was approved or cancelled, or has expired: ask the gate again.
+    /// The request was approved: ask the gate again.
+    Approved,
+    /// The request was cancelled, or has expired: ask the gate again.
     AskAgain,
     /// The request was withdrawn, or its approval was revoked or cancelled.
     Withdrawn,
@@ -46,31 +57,42 @@ impl Waiters {
     /// Wakes the calls that an event affects.
     pub(super) fn notify(&self, event: &Event) {
         let change = change(&event.approval);
-        if change == WakeReason::Nothing {
-            return;
+        match change {
+            WakeReason::Nothing => return,
+            WakeReason::Approved => return self.notify_approved(&event.approval),
+            WakeReason::Denied | WakeReason::AskAgain | WakeReason::Withdrawn => {}
         }
+
         let operation = &event.approval.request.operation;
         let by_request = self.by_request.lock();
         let Some(waiting) = by_request.get(&operation.request_hash) else { return };
         if change == WakeReason::Denied {
             let retried = event.approval.allows_retry().then(|| operation.key());
             for (key, waiting) in waiting {
-                waiting.send_modify(|closed| {
+                waiting.send_modify(|changes| {
+                    changes.count += 1;
                     if retried.as_ref() == Some(key) {
-                        closed.denied = Some(event.approval.clone());
+                        changes.denied = Some(event.approval.clone());
                     }
                 });
             }
         } else if let Some(waiting) = waiting.get(&operation.key()) {
-            waiting.send_modify(|Closed { withdrawn, .. }| {
+            waiting.send_modify(|changes| {
+                changes.count += 1;
                 if change == WakeReason::Withdrawn {
-                    withdrawn.push_back(event.approval.id());
-                    if withdrawn.len() > MAX_WITHDRAWN_IDS {
-                        withdrawn.pop_front();
-                    }
+                    remember(&mut changes.withdrawn, event.approval.id());
                 }
             });
         }
+    }
+
+    /// Wakes the calls that have joined a request which is now approved.
+    pub(super) fn notify_approved(&self, approval: &Approval) {
+        let operation = &approval.request.operation;
+        let by_request = self.by_request.lock();
+        let Some(waiting) = by_request.get(&operation.request_hash) else { return };
+        let Some(waiting) = waiting.get(&operation.key()) else { return };
+        waiting.send_modify(|changes| remember(&mut changes.approved, approval.id()));
     }
 
     /// Wakes every call, because an event may have been missed.
@@ -79,7 +101,17 @@ impl Waiters {
         by_request
             .values()
             .flat_map(HashMap::values)
-            .for_each(|waiting| waiting.send_modify(|_| ()));
+            .for_each(|waiting| waiting.send_modify(|changes| changes.count += 1));
+    }
+}
+
+fn remember(ids: &mut VecDeque<Uuid>, id: Uuid) {
+    if ids.contains(&id) {
+        return;
+    }
+    ids.push_back(id);
+    if ids.len() > MAX_REMEMBERED_IDS {
+        ids.pop_front();
     }
 }
 
@@ -91,7 +123,8 @@ fn change(approval: &Approval) -> WakeReason {
             WakeReason::AskAgain
         }
         State::Cancelled if approval.status.was_overturned() => WakeReason::Withdrawn,
-        State::Approved | State::Expired | State::Cancelled => WakeReason::AskAgain,
+        State::Approved => WakeReason::Approved,
+        State::Expired | State::Cancelled => WakeReason::AskAgain,
         State::Withdrawn | State::Revoked => WakeReason::Withdrawn,
         State::Pending | State::Consumed => WakeReason::Nothing,
     }

@@ -81,10 +81,10 @@ async fn decision_before_the_feeds_first_read_ends_the_wait() {
 #[tokio::test]
 async fn first_read_of_a_log_does_not_wake_the_call_that_waited_for_it() {
     let service = Service::new().await;
-    service.pending().await;
+    let id = service.pending().await;
     let mut waiter = service.feed.wait_for(&Namespace::default_namespace(), &call().operation);
 
     waiter.ready().await;
 
-    assert!(waiter.wake().now_or_never().is_none());
+    assert!(waiter.wake(id).now_or_never().is_none());
 }

@@ -1,10 +1,11 @@
 //! Counts the round trips to the database that the steps of a cycle wait for. A batch takes two.
 
-use approval_client::proto::OperationResult;
+use approval_client::proto::{OperationResult, Outcome};
 
 use super::BACKGROUND_STATEMENTS;
 use crate::{
     database::Database,
+    guarantees::support::join_and_wait,
     harness::{Caller, TestServer},
     relay::{Relay, Trace},
     requests::delete_workspace,
@@ -67,6 +68,28 @@ async fn report_takes_only_its_batch_and_does_not_read_the_tree() {
     .await;
 
     assert!(!has_run(&trace, "placements_of_approvals"), "{:?}", trace.statements);
+}
+
+/// The feed cannot read any event, so only the verdict itself can wake the call.
+#[tokio::test]
+async fn waiting_call_takes_only_its_batch_after_a_verdict_on_its_server() {
+    let site = Site::start().await;
+    site.relay.hold_statement("read_pages");
+
+    let trace = assert_round_trips(2 + 2, async || {
+        let id = site.backend.require_pending(delete_workspace("w1")).await.id;
+        let call = join_and_wait(&site.backend, &id, delete_workspace("w1")).await;
+
+        site.trace(async {
+            site.alice.approve(&id).await;
+            assert_eq!(call.await.unwrap().unwrap().outcome(), Outcome::Approved);
+        })
+        .await
+    })
+    .await;
+
+    let locks = trace.statements.iter().filter(|statement| *statement == "lock_logs").count();
+    assert_eq!(locks, 2, "the verdict and the use each lock the log: {:?}", trace.statements);
 }
 
 /// Only the approver of an ancestor needs a read of the tree, which concurrent calls share.

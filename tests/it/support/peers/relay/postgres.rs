@@ -53,6 +53,7 @@ pub(super) struct Faults {
     disrupted: watch::Sender<usize>,
     swallows: AtomicBool,
     unlistens: AtomicBool,
+    held_label: Mutex<Option<&'static str>>,
     statement_timeouts: AtomicUsize,
     sessions: Mutex<Vec<SessionLog>>,
     pub(super) tracer: Tracer,
@@ -113,6 +114,7 @@ impl Default for Faults {
             disrupted: watch::Sender::new(0),
             swallows: AtomicBool::new(false),
             unlistens: AtomicBool::new(false),
+            held_label: Mutex::default(),
             statement_timeouts: AtomicUsize::new(0),
             sessions: Mutex::default(),
             tracer: Tracer::default(),
@@ -162,6 +164,11 @@ impl Relay {
     /// From now on replaces LISTEN, so that the session gets a response and does not listen.
     pub fn unlisten(&self) {
         self.shared.faults.unlistens.store(true, Ordering::Relaxed);
+    }
+
+    /// From now on, a session passes nothing more once it runs the statement with this label.
+    pub fn hold_statement(&self, label: &'static str) {
+        *self.shared.faults.held_label.lock() = Some(label);
     }
 
     /// How many COMMITs did not pass, or their responses. These count once PostgreSQL has
@@ -234,8 +241,13 @@ async fn client_to_server(
     // The service does not use TLS here, so a session begins with its startup message.
     let mut message = read(&mut from, STARTUP_HEADER).await?;
     loop {
-        if let Some(statement) = faults.sessions.lock()[session].record(&message) {
-            faults.tracer.record_statement(session, statement);
+        let statement = faults.sessions.lock()[session].record(&message).cloned();
+        if let Some(statement) = statement {
+            faults.tracer.record_statement(session, &statement);
+            let held_label = *faults.held_label.lock();
+            if held_label.is_some_and(|label| label == statement) {
+                std::future::pending::<()>().await;
+            }
         }
         if message[0] == QUERY && message.ends_with(b"COMMIT\0") {
             let chosen = faults.actions.lock()();
