@@ -73,10 +73,10 @@ mutants: linker ## check that the unit tests notice changes to the core's and th
 	"$$mutants" mutants --package approval-core --output target/mutants/core $(ARGS) && \
 	"$$mutants" mutants --package approval-routes --cargo-arg=--package=approval-policy --output target/mutants/routes $(ARGS)
 
-bench: postgres linker ## run the benchmarks; compare figures only within one run
+bench: postgres linker ## run the benchmarks, BENCH=peers only that one; compare figures only within one run
 	cargo build --profile ctl --locked --package approval-cli
 	install -D $(debug)/../ctl/approvalctl $(debug)/../release/approvalctl
-	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --features jemalloc --bench '*' $(ARGS)
+	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --features jemalloc --bench '$(or $(BENCH),*)' $(ARGS)
 
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
 	scripts/failover $(or $(MINUTES),10)

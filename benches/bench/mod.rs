@@ -16,6 +16,7 @@ use approval_client::proto::{
     approval_service_client::ApprovalServiceClient,
 };
 use approval_engine::auth::tokens;
+use approval_evidence::note::PrivateKey;
 use approval_store::{
     postgres::{Cluster, Installation, Keep, postgres_search_paths},
     schema::role::ROLE,
@@ -308,6 +309,15 @@ impl Bench {
 }
 
 impl Deployment {
+    /// The default files, with proofs as `init` configures them.
+    pub fn with_proofs() -> Self {
+        let (_, key) = PrivateKey::new("bench", &[7; 32]).unwrap();
+        let mut deployment = Self::default();
+        deployment.config += "[evidence]\nkey_file = \"evidence.key\"\n";
+        deployment.files.push(("evidence.key", key));
+        deployment
+    }
+
     /// Returns the path of the configuration.
     pub fn write(&self, dir: &Path, url: &str) -> PathBuf {
         let entries = ["backend", "alice", "flood", "viewer", "lead", "team"].map(|subject| {

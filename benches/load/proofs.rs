@@ -3,7 +3,6 @@
 use std::{path::Path, time::Duration};
 
 use approval_client::proto::Outcome;
-use approval_evidence::note::PrivateKey;
 use tokio::time::{Instant, interval, sleep};
 use tokio_postgres::{Client, types::PgLsn};
 
@@ -62,11 +61,7 @@ async fn tile_bytes(client: &Client) -> i64 {
 
 /// Starts a server with proofs, as `init` configures it.
 pub async fn deploy(program: &Path) -> Bench {
-    let (_, key) = PrivateKey::new("bench", &[7; 32]).unwrap();
-    let mut deployment = Deployment::default();
-    deployment.config += "[evidence]\nkey_file = \"evidence.key\"\n";
-    deployment.files.push(("evidence.key", key));
-    Bench::deploy(program, &deployment).await
+    Bench::deploy(program, &Deployment::with_proofs()).await
 }
 
 /// Replaces the server with several whose signing rounds are spread evenly over each second.
