@@ -3,13 +3,16 @@ import inspect
 import json
 import math
 import struct
+from collections import UserDict
 from datetime import date
 from decimal import Decimal
 
 import pytest
+from google.protobuf import json_format
 
 from approval_client import NOBODY, Operation
 from approval_client.context import MAX_SAFE_INTEGER, canonical, request_hash
+from approval_client.operation import request_for
 from approval_client.testing import AsyncFakeGate, FakeGate
 from servers import cases
 
@@ -59,6 +62,24 @@ def test_limits(case):
 def test_non_json_value_is_rejected(value):
     with pytest.raises(ValueError):
         canonical({"list": [value]})
+
+
+@pytest.mark.parametrize("context", [None, {}, {"empty": [None, "", (), {}, False, -0.0], "n": [1e-7, 2.0]}])
+def test_request_has_the_values_that_were_hashed(context):
+    valid = request_for(Operation(workspace_id="w1", action="delete_rows", on_behalf_of=NOBODY, context=context))
+    assert valid.request.HasField("context")
+    assert valid.request_hash == request_hash("w1", "delete_rows", context or {})
+    assert valid.request_hash == request_hash("w1", "delete_rows", json_format.MessageToDict(valid.request.context))
+
+
+def test_mapping_with_a_duplicate_key_is_rejected():
+    class Headers(UserDict):
+        def __iter__(self):
+            return iter(["accept", "accept"])
+
+    context = {"headers": Headers(accept="text/html")}
+    with pytest.raises(json_format.ParseError, match="duplicate key"):
+        request_for(Operation(workspace_id="w1", action="fetch", on_behalf_of=NOBODY, context=context))
 
 
 def resolved(value):

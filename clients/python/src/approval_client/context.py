@@ -11,6 +11,9 @@ MAX_BYTES = 64 * 1024
 MAX_DEPTH = 32
 MAX_SAFE_INTEGER = 2**53 - 1
 
+# With an option, `json.dumps` would build an encoder for each string.
+_quote = json.JSONEncoder(ensure_ascii=False).encode
+
 
 def canonical(context: Mapping[str, object]) -> str:
     """The canonical JSON of a context. Raises ValueError if JSON would change it, or if it is too
@@ -26,43 +29,55 @@ def canonical(context: Mapping[str, object]) -> str:
 
 def request_hash(workspace_id: str, action: str, context: Mapping[str, object]) -> str:
     """The hash that an approval is bound to."""
-    return hashlib.sha256("\0".join([workspace_id, action, canonical(context)]).encode()).hexdigest()
+    return hash_canonical(workspace_id, action, canonical(context))
+
+
+def hash_canonical(workspace_id: str, action: str, context_json: str) -> str:
+    """Like `request_hash`, for a result of `canonical`."""
+    return hashlib.sha256("\0".join([workspace_id, action, context_json]).encode()).hexdigest()
 
 
 def _value(value: object, level: int) -> str:
-    match value:
-        case None:
-            return "null"
-        case bool():
-            return "true" if value else "false"
-        case str():
-            return _string(value)
-        case int() | float():
-            return _number(value)
-        case Mapping() | list() | tuple() if level > MAX_DEPTH:
-            raise ValueError(f"is more than {MAX_DEPTH} levels deep")
-        case Mapping():
-            return (
-                "{"
-                + ",".join(f"{_string(name)}:{_value(value[name], level + 1)}" for name in _sorted_keys(value))
-                + "}"
-            )
-        case list() | tuple():
-            return "[" + ",".join(_value(item, level + 1) for item in value) + "]"
-    raise ValueError(f"contains a {type(value).__name__}, which is not JSON")
+    # This runs for each value, and `match` with class patterns takes several times as long.
+    if isinstance(value, str):
+        return _string(value)
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, (int, float)):
+        return _number(value)
+    if value is None:
+        return "null"
+
+    # A dict is a Mapping too, but the check for an abstract class is slow.
+    if not isinstance(value, (dict, list, tuple, Mapping)):
+        raise ValueError(f"contains a {type(value).__name__}, which is not JSON")
+    if level > MAX_DEPTH:
+        raise ValueError(f"is more than {MAX_DEPTH} levels deep")
+    if isinstance(value, (dict, Mapping)):
+        fields = [f"{_string(name)}:{_value(value[name], level + 1)}" for name in _sorted_keys(value)]
+        return "{" + ",".join(fields) + "}"
+    return "[" + ",".join([_value(item, level + 1) for item in value]) + "]"
 
 
 def _sorted_keys(fields: Mapping[str, object]) -> list[str]:
-    for name in fields:
+    names = list(fields)
+    for name in names:
         if not isinstance(name, str):
             raise ValueError(f"has the key {name!r}, which is not a string")
-    return sorted(fields, key=lambda name: name.encode("utf-16-be", "surrogatepass"))
+
+    # RFC 8785 sorts by UTF-16 code units. For ASCII, UTF-8 has the same order and is faster.
+    if "".join(names).isascii():
+        return sorted(names, key=str.encode)
+    return sorted(names, key=lambda name: name.encode("utf-16-be", "surrogatepass"))
 
 
 def _string(text: str) -> str:
-    if any("\ud800" <= c <= "\udfff" for c in text):
-        raise ValueError("contains an unpaired surrogate")
-    return json.dumps(text, ensure_ascii=False)
+    quoted = _quote(text)
+    try:
+        quoted.encode()
+    except UnicodeEncodeError:
+        raise ValueError("contains an unpaired surrogate") from None
+    return quoted
 
 
 def _number(number: int | float) -> str:
@@ -73,6 +88,8 @@ def _number(number: int | float) -> str:
     if number == int(number):
         return str(int(number))
     shortest = repr(float(number))
+    if "e" not in shortest:
+        return shortest
     if abs(number) >= 1e-6:
         return format(Decimal(shortest), "f")
     digits, exponent = shortest.split("e")

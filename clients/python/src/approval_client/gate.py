@@ -27,7 +27,7 @@ from .errors import ApprovalError, Closed, InvalidOperation
 from .exchange import Exchange, Report
 from .fields import build
 from .methods import Methods
-from .operation import Operation, approval_request_for, as_sent, request_for
+from .operation import Operation, ValidOperation, approval_request_for, request_for
 from .requests import OperationResult, result_of
 from .servers import METHODS, Attempts, Servers
 from .subscription import AsyncSubscription, Subscription, close_channel
@@ -139,24 +139,22 @@ def _pause_seconds(response: proto.RequireApprovalResponse, wait: float, started
     return max(started + min(wait, 1) - time.monotonic(), 0)
 
 
-def _require_request(
-    operation: Operation, approval_id: str | None, key: str | None
-) -> tuple[proto.RequireApprovalRequest, str]:
-    """The request of one attempt, and its hash."""
+def _require_request(operation: Operation, approval_id: str | None, key: str | None) -> ValidOperation:
+    """Like `request_for`, with the approval's id and the idempotency key of one attempt."""
     if approval_id == "":
         raise InvalidOperation("approval_id is empty: pass an id, or None")
     if key == "":
         raise InvalidOperation("idempotency_key is empty: pass a random key, or None")
     if key and not approval_id:
         raise InvalidOperation("idempotency_key needs an approval_id")
-    request, request_hash = request_for(operation)
+    valid = request_for(operation)
     attempt = build(
         proto.RequireApprovalRequest,
         approval_id="" if approval_id is None else approval_id,
         idempotency_key=str(uuid.uuid4()) if key is None else key,
     )
-    request.MergeFrom(attempt)
-    return request, request_hash
+    valid.request.MergeFrom(attempt)
+    return valid
 
 
 def _may_wait(first_response: proto.RequireApprovalResponse, wait: float) -> bool:
@@ -336,8 +334,7 @@ class Gate(_Gate, Methods):
         ten minutes. **Two calls with one key are both allowed**, so hold a lock until you have
         recorded that the operation ran. A key must be random, and must never come from an agent.
         """
-        request, request_hash = _require_request(operation, approval_id, idempotency_key)
-        sent = as_sent(operation, request)
+        request, request_hash, sent = _require_request(operation, approval_id, idempotency_key)
         http = exchange.current()
         if http is None:
             response = self._wait(request)
@@ -365,7 +362,7 @@ class Gate(_Gate, Methods):
         This alone never permits the operation: call `require` with the approval's id first. The
         response has no approval if none is needed, so pass `response.approval.id or None`.
         """
-        request, request_hash = request_for(operation)
+        request, request_hash, _ = request_for(operation)
         response: proto.PrepareApprovalResponse = self.call(approval_request_for(request))
         if response.HasField("approval"):
             check_operation(request, request_hash, response.approval)
@@ -430,8 +427,7 @@ class AsyncGate(_Gate, AsyncMethods):
         """Like `Gate.require`. If you cancel it, the approval may be consumed even though nothing
         was executed.
         """
-        request, request_hash = _require_request(operation, approval_id, idempotency_key)
-        sent = as_sent(operation, request)
+        request, request_hash, sent = _require_request(operation, approval_id, idempotency_key)
         http = exchange.current()
         if http is None:
             response = await self._wait(request)
@@ -464,7 +460,7 @@ class AsyncGate(_Gate, AsyncMethods):
 
     async def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Like `Gate.prepare_approval`."""
-        request, request_hash = request_for(operation)
+        request, request_hash, _ = request_for(operation)
         response: proto.PrepareApprovalResponse = await self.call(approval_request_for(request))
         if response.HasField("approval"):
             check_operation(request, request_hash, response.approval)

@@ -234,7 +234,7 @@ def _approval_id(calls: list[PendingCall], operation: Operation) -> str | None:
 
 
 def _operation_digest(operation: Operation) -> str:
-    request, request_hash = request_for(operation)
+    request, request_hash, _ = request_for(operation)
     return _digest([request.namespace, request.on_behalf_of, request_hash])
 
 

@@ -4,12 +4,12 @@ import enum
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from google.protobuf import json_format
 
 from . import proto
-from .context import canonical, request_hash
+from .context import canonical, hash_canonical
 from .errors import InvalidOperation
 from .fields import type_problems
 
@@ -44,6 +44,15 @@ class Operation:
     """The namespace, if the authority serves several."""
 
 
+class ValidOperation(NamedTuple):
+    """An operation that has passed the checks, with its request."""
+
+    request: proto.RequireApprovalRequest
+    request_hash: str
+    sent: Operation
+    """The operation with a copy of the request's context, because the caller's values may change."""
+
+
 def approval_request_for(request: proto.RequireApprovalRequest) -> proto.PrepareApprovalRequest:
     """The request that only asks for approval, without consuming it."""
     return proto.PrepareApprovalRequest(
@@ -56,10 +65,8 @@ def approval_request_for(request: proto.RequireApprovalRequest) -> proto.Prepare
     )
 
 
-def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str]:
-    """The request for an operation, without an idempotency key, and its hash. Raises
-    InvalidOperation if it is invalid.
-    """
+def request_for(operation: Operation) -> ValidOperation:
+    """The request for an operation, without an idempotency key. Raises InvalidOperation if it is invalid."""
     fields: dict[str, Any] = {
         "namespace": operation.namespace,
         "workspace_id": operation.workspace_id,
@@ -81,14 +88,20 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
     if problems:
         raise InvalidOperation(f"invalid operation: {'; '.join(problems)}")
 
+    # The caller's values are read only once, so the request, the hash and the copy cannot differ.
+    copy = json.loads(context_json, object_pairs_hook=_unique_fields)
     request = proto.RequireApprovalRequest(**fields)
-    json_format.Parse(context_json, request.context)
-    return request, request_hash(operation.workspace_id, operation.action, json.loads(context_json))
+    request.context.SetInParent()
+    request.context.update(copy)
+
+    request_hash = hash_canonical(operation.workspace_id, operation.action, context_json)
+    sent = operation if operation.context is None else replace(operation, context=copy)
+    return ValidOperation(request, request_hash, sent)
 
 
-def as_sent(operation: Operation, request: proto.RequireApprovalRequest) -> Operation:
-    """The operation with a copy of its request's context, because the caller's values may change."""
-    if operation.context is None:
-        return operation
-    # Protobuf has only floats. The canonical form turns whole numbers back into integers.
-    return replace(operation, context=json.loads(canonical(json_format.MessageToDict(request.context))))
+def _unique_fields(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """A mapping such as HTTP headers can repeat a key, and approvers would see only one of its values."""
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
+        raise json_format.ParseError("the context has a duplicate key")
+    return fields
