@@ -5,7 +5,7 @@ import logging
 import random
 import time
 from collections.abc import AsyncIterator, Awaitable, Iterator
-from threading import Event, Timer
+from threading import Event
 from typing import Any
 
 import grpc
@@ -14,6 +14,7 @@ import grpc.aio
 from . import proto
 from .errors import ApprovalError, Unavailable
 from .servers import METHODS, Backoff, Servers, error_details, http_rejection
+from .watchdog import Watchdog
 
 log = logging.getLogger(__package__)
 
@@ -139,14 +140,15 @@ class Subscription(_Subscription):
 
     def __init__(self, servers: Servers, request: proto.WatchApprovalsRequest) -> None:
         super().__init__(servers, request)
-        self._channels: set[grpc.Channel] = set()
+        self._channels: dict[grpc.Channel, Watchdog] = {}
 
     def close(self) -> None:
         """Ends the subscription at once, even while another thread waits for the next message. Only
         a token function that is running cannot be interrupted.
         """
         self._closed.set()
-        for channel in self._channels.copy():
+        for channel, watchdog in self._channels.copy().items():
+            watchdog.stop()
             channel.close()
 
     def __enter__(self) -> "Subscription":
@@ -159,26 +161,18 @@ class Subscription(_Subscription):
         while self._is_open():
             try:
                 channel, stream = self._open(grpc)
-                self._channels.add(channel)
+                watchdog = self._channels[channel] = Watchdog(IDLE_TIMEOUT_SECONDS, stream.cancel)
                 try:
-                    while self._is_open() and (response := self._next(stream)):
+                    while self._is_open() and (response := watchdog.next(stream)):
                         yield from self._received(response)
                 finally:
-                    self._channels.discard(channel)
+                    del self._channels[channel]
+                    watchdog.stop()
                     channel.close()
                 delay = self._interrupted(None)
             except (grpc.RpcError, Unavailable) as error:
                 delay = self._interrupted(error)
             self._closed.wait(delay)
-
-    def _next(self, stream: Any) -> proto.WatchApprovalsResponse | None:
-        idle_timer = Timer(IDLE_TIMEOUT_SECONDS, stream.cancel)
-        idle_timer.daemon = True
-        idle_timer.start()
-        try:
-            return next(stream, None)
-        finally:
-            idle_timer.cancel()
 
 
 class AsyncSubscription(_Subscription):
