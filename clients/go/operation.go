@@ -1,11 +1,6 @@
 package approvals
 
-import (
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/types/known/structpb"
-
-	pb "example.com/approvals/approvalsv1"
-)
+import pb "example.com/approvals/approvalsv1"
 
 // Operation is an operation that may need approval. The approval covers exactly these values,
 // except the reason. It keeps its hash if you store it with encoding/json.
@@ -35,7 +30,6 @@ func requestFor(operation Operation) (*pb.RequireApprovalRequest, string, error)
 		Action:      operation.Action,
 		OnBehalfOf:  operation.OnBehalfOf,
 		Reason:      operation.Reason,
-		Context:     &structpb.Struct{},
 	}
 	if request.Namespace == "" {
 		request.Namespace = "default"
@@ -47,12 +41,10 @@ func requestFor(operation Operation) (*pb.RequireApprovalRequest, string, error)
 		request.OnBehalfOf = ""
 	}
 
-	canonical, err := Canonical(operation.Context)
-	if err == nil {
-		err = protojson.Unmarshal([]byte(canonical), request.Context)
-	}
+	canonical, message, err := encodeContext(operation.Context)
 	if err != nil {
 		return nil, "", invalidOperation("the context %v", err)
 	}
+	request.Context = message
 	return request, hash(request.WorkspaceId, request.Action, canonical), nil
 }
