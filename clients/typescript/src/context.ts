@@ -19,9 +19,12 @@ export function canonical(context: object): string {
 
 /** The hash that an approval is bound to. */
 export function requestHash(workspaceId: string, action: string, context: object): string {
-  return createHash("sha256")
-    .update([workspaceId, action, canonical(context)].join("\0"))
-    .digest("hex");
+  return hashCanonical(workspaceId, action, canonical(context));
+}
+
+/** Like `requestHash`, for a result of `canonical`. */
+export function hashCanonical(workspaceId: string, action: string, contextJson: string): string {
+  return createHash("sha256").update([workspaceId, action, contextJson].join("\0")).digest("hex");
 }
 
 function write(value: unknown, level: number): string {

@@ -1,7 +1,7 @@
 // An operation, and the request for its approval.
 
 import { create, type JsonObject } from "@bufbuild/protobuf";
-import { canonical, requestHash } from "./context.js";
+import { canonical, hashCanonical } from "./context.js";
 import { InvalidOperation } from "./errors.js";
 import { typeProblems } from "./fields.js";
 import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./proto.js";
@@ -52,15 +52,17 @@ export function requestFor(operation: Operation): ValidOperation & { readonly se
   const problems = typeProblems(RequireApprovalRequestSchema, fields);
   if (onBehalfOf === "") problems.push("onBehalfOf is empty: set it to the user, or to NOBODY");
   if (namespace === "") problems.push("namespace is empty: set it to the tenant, or omit it");
-  let checked: JsonObject = {};
+  let contextJson = "";
   try {
-    // Copy what was checked, because the caller's object may change or have computed properties.
-    checked = JSON.parse(canonical(context));
+    contextJson = canonical(context);
   } catch (error) {
     problems.push(`context ${(error as Error).message}`);
   }
   if (problems.length > 0) throw new InvalidOperation(problems.join("; "));
+
+  // Copy what was checked, because the caller's object may change or have computed properties.
+  const checked: JsonObject = JSON.parse(contextJson);
   const request = create(RequireApprovalRequestSchema, { ...fields, context: checked });
   const sent: Operation = { ...operation, ...fields, onBehalfOf, context: checked };
-  return { request, hash: requestHash(workspaceId, action, checked), sent };
+  return { request, hash: hashCanonical(workspaceId, action, contextJson), sent };
 }
