@@ -7,10 +7,10 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.
-checks := fmt ruff biome shellcheck gofmt go-tidy machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
+checks := fmt ruff biome shellcheck gofmt go-tidy machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny check-types
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended test-weekly update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
+.PHONY: run check test test-all test-extended test-weekly update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) mypy tsc go-vet list-checks binary linker postgres help
 
 run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -119,6 +119,17 @@ gofmt: ## check the formatting of the Go code
 go-tidy: ## check that go.mod and go.sum match the Go code
 	scripts/go -C clients/go mod tidy -diff
 	scripts/go -C examples/gin mod tidy -diff
+
+check-types: tsc go-vet mypy ## run tsc, go-vet and mypy
+
+tsc: ## check the types of the TypeScript client and of the page's forms
+	scripts/check-types tsc
+
+go-vet: ## check the Go client and its tests with go vet
+	scripts/go -C clients/go vet -tags conformance ./...
+
+mypy: ## check the types of the Python client
+	scripts/check-types mypy
 
 fmt: ## check the formatting of the Rust code
 	cargo fmt --all --check

@@ -3,6 +3,9 @@
 usage: python task_server.py LOG
 """
 
+# The type checker's environment has no FastMCP.
+# mypy: disable-error-code="import-not-found, untyped-decorator"
+
 import sys
 
 from fastmcp import Context, FastMCP

@@ -1,5 +1,8 @@
 """Checks a JSON list on standard input with Slack's SDK. Each item is a list of blocks, or a view."""
 
+# The type checker's environment has no Slack SDK.
+# mypy: disable-error-code="import-not-found"
+
 import json
 import sys
 from typing import Any
