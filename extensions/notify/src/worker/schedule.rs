@@ -1,4 +1,4 @@
-//! Decides which namespace's events a webhook gets next. Each namespace has at most one turn at a
+//! Decides which namespace's events a webhook gets next. Each namespace has at most one pass at a
 //! time, which keeps its events in order. A namespace that fails leaves the schedule, and its
 //! cursor's row says when it returns.
 
@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use crate::delivery::{Backoff, SendError};
 
-/// The maximum number of concurrent turns, and so of requests to one receiver.
-const MAX_TURNS: usize = 16;
+/// The maximum number of concurrent passes, and so of requests to one receiver.
+const MAX_PASSES: usize = 16;
 
 /// Retries may hang until their timeout, so they must leave room for other namespaces.
-const MAX_RETRY_TURNS: usize = MAX_TURNS / 2;
+const MAX_RETRY_PASSES: usize = MAX_PASSES / 2;
 
 /// After this many failures without a delivery in between, the receiver counts as down.
 const FAILURES_UNTIL_DOWN: usize = 16;
@@ -30,42 +30,42 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The namespaces with undelivered events.
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// Namespaces whose last turn did not fail.
+    /// Namespaces whose last pass did not fail.
     ready: VecDeque<Backlog>,
     /// Namespaces whose backoff is over.
     retries: VecDeque<Backlog>,
-    /// Every namespace that is queued or having its turn, with the time of its oldest undelivered
+    /// Every namespace that is queued or having its pass, with the time of its oldest undelivered
     /// event once that was read.
     waiting_since: HashMap<Namespace, Option<Timestamp>>,
-    turns: usize,
-    retry_turns: usize,
+    passes: usize,
+    retry_passes: usize,
     consecutive_failures: usize,
     last_start: Option<Instant>,
     was_last_a_retry: bool,
 }
 
-/// The result of a turn.
-pub(super) struct Turn {
+/// The result of a pass.
+pub(super) struct Pass {
     pub(super) backlog: Backlog,
     /// Whether the receiver accepted any event.
     pub(super) has_delivered: bool,
     /// The time of the last event that was attempted.
     pub(super) event_time: Option<Timestamp>,
-    pub(super) end: TurnEnd,
+    pub(super) end: PassEnd,
 }
 
-pub(super) enum TurnEnd {
+pub(super) enum PassEnd {
     CaughtUp,
     HasMore,
     /// The event after the cursor was not delivered.
     Failed(SendError),
 }
 
-impl Turn {
-    /// The next attempt, if the turn has failed. Even `410 Gone` gets one, because it may come from
+impl Pass {
+    /// The next attempt, if the pass has failed. Even `410 Gone` gets one, because it may come from
     /// a misrouted deployment.
     pub(super) fn retry(&self, first_retry: Duration, now: Instant) -> Option<Retry> {
-        let TurnEnd::Failed(failure) = &self.end else { return None };
+        let PassEnd::Failed(failure) = &self.end else { return None };
         let earlier = if self.has_delivered { 0 } else { self.backlog.failures };
         let mut backoff = Backoff { failures: earlier as usize, ..Backoff::default() };
         let delay = backoff.next_delay(failure, first_retry);
@@ -92,45 +92,45 @@ impl Schedule {
         self.waiting_since.contains_key(namespace)
     }
 
-    /// Starts a turn, if the limits allow one. Retries alternate with first attempts.
-    pub(super) fn start_turn(&mut self, now: Instant) -> Option<Backlog> {
+    /// Starts a pass, if the limits allow one. Retries alternate with first attempts.
+    pub(super) fn start_pass(&mut self, now: Instant) -> Option<Backlog> {
         let is_recent = self.last_start.is_some_and(|last| now < last + PROBE_INTERVAL);
-        if self.turns >= MAX_TURNS || (self.is_receiver_down() && is_recent) {
+        if self.passes >= MAX_PASSES || (self.is_receiver_down() && is_recent) {
             return None;
         }
         let is_retry = !self.retries.is_empty()
-            && self.retry_turns < MAX_RETRY_TURNS
+            && self.retry_passes < MAX_RETRY_PASSES
             && (self.ready.is_empty() || !self.was_last_a_retry);
         let backlog = if is_retry { self.retries.pop_front() } else { self.ready.pop_front() }?;
-        self.turns += 1;
-        self.retry_turns += usize::from(is_retry);
+        self.passes += 1;
+        self.retry_passes += usize::from(is_retry);
         self.last_start = Some(now);
         self.was_last_a_retry = is_retry;
         Some(backlog)
     }
 
-    pub(super) fn finish_turn(&mut self, turn: Turn) {
-        let Turn { backlog, has_delivered, event_time, end } = turn;
-        self.turns -= 1;
-        self.retry_turns -= usize::from(backlog.failures > 0);
+    pub(super) fn finish_pass(&mut self, pass: Pass) {
+        let Pass { backlog, has_delivered, event_time, end } = pass;
+        self.passes -= 1;
+        self.retry_passes -= usize::from(backlog.failures > 0);
         if has_delivered {
             self.consecutive_failures = 0;
-        } else if !matches!(end, TurnEnd::Failed(_)) {
-            // The webhook subscribes to none of its events, so the turn sent no request.
+        } else if !matches!(end, PassEnd::Failed(_)) {
+            // The webhook subscribes to none of its events, so the pass sent no request.
             self.last_start = None;
         }
         self.waiting_since.remove(&backlog.namespace);
         match end {
-            TurnEnd::CaughtUp => {}
-            TurnEnd::HasMore => {
+            PassEnd::CaughtUp => {}
+            PassEnd::HasMore => {
                 self.waiting_since.insert(backlog.namespace.clone(), event_time);
                 self.ready.push_back(Backlog { failures: 0, ..backlog });
             }
-            TurnEnd::Failed(_) => self.consecutive_failures += 1,
+            PassEnd::Failed(_) => self.consecutive_failures += 1,
         }
     }
 
-    /// The namespaces whose turns come next.
+    /// The namespaces whose passes come next.
     pub(super) fn upcoming(&self, limit: usize) -> Vec<(&Namespace, Option<Position>)> {
         let backlogs = self.retries.iter().take(limit / 2).chain(&self.ready).take(limit);
         backlogs.map(|backlog| (&backlog.namespace, Some(backlog.cursor))).collect()
@@ -163,16 +163,16 @@ mod tests {
     }
 
     fn start_all(schedule: &mut Schedule, now: Instant) -> Vec<Backlog> {
-        iter::from_fn(|| schedule.start_turn(now)).collect()
+        iter::from_fn(|| schedule.start_pass(now)).collect()
     }
 
-    fn failed(backlog: Backlog) -> Turn {
-        let end = TurnEnd::Failed(SendError::retryable("no"));
-        Turn { backlog, has_delivered: false, event_time: None, end }
+    fn failed(backlog: Backlog) -> Pass {
+        let end = PassEnd::Failed(SendError::retryable("no"));
+        Pass { backlog, has_delivered: false, event_time: None, end }
     }
 
-    fn delivered(backlog: Backlog) -> Turn {
-        Turn { backlog, has_delivered: true, event_time: None, end: TurnEnd::HasMore }
+    fn delivered(backlog: Backlog) -> Pass {
+        Pass { backlog, has_delivered: true, event_time: None, end: PassEnd::HasMore }
     }
 
     #[test]
@@ -185,16 +185,16 @@ mod tests {
         for _ in 0..1_000 {
             for backlog in start_all(&mut schedule, now) {
                 attempts += 1;
-                schedule.finish_turn(failed(backlog));
+                schedule.finish_pass(failed(backlog));
             }
             now += PROBE_INTERVAL / 10;
         }
 
-        assert_eq!(attempts, MAX_TURNS + 99);
+        assert_eq!(attempts, MAX_PASSES + 99);
 
-        let probe = schedule.start_turn(now).unwrap();
-        schedule.finish_turn(delivered(probe));
-        assert_eq!(start_all(&mut schedule, now).len(), MAX_TURNS);
+        let probe = schedule.start_pass(now).unwrap();
+        schedule.finish_pass(delivered(probe));
+        assert_eq!(start_all(&mut schedule, now).len(), MAX_PASSES);
     }
 
     /// A schedule whose first namespaces have failed, so that the receiver counts as down.
@@ -202,40 +202,40 @@ mod tests {
         let mut schedule = Schedule::default();
         insert(&mut schedule, tenants, 0);
         for backlog in start_all(&mut schedule, now) {
-            schedule.finish_turn(failed(backlog));
+            schedule.finish_pass(failed(backlog));
         }
         assert!(schedule.is_receiver_down());
         schedule
     }
 
     #[test]
-    fn turn_that_sends_nothing_does_not_delay_the_next_probe() {
+    fn pass_that_sends_nothing_does_not_delay_the_next_probe() {
         let start = Instant::now();
         let mut schedule = with_receiver_down(0..1_000, start);
         let now = start + PROBE_INTERVAL;
         for _ in 0..100 {
-            let backlog = schedule.start_turn(now).unwrap();
-            schedule.finish_turn(Turn { end: TurnEnd::CaughtUp, ..failed(backlog) });
+            let backlog = schedule.start_pass(now).unwrap();
+            schedule.finish_pass(Pass { end: PassEnd::CaughtUp, ..failed(backlog) });
         }
         assert_eq!(start_all(&mut schedule, now).len(), 1);
     }
 
     #[test]
-    fn hanging_retries_leave_turns_for_other_namespaces() {
+    fn hanging_retries_leave_passes_for_other_namespaces() {
         let mut schedule = Schedule::default();
         let now = Instant::now();
         insert(&mut schedule, 0..12, 1);
-        assert_eq!(start_all(&mut schedule, now).len(), MAX_RETRY_TURNS);
+        assert_eq!(start_all(&mut schedule, now).len(), MAX_RETRY_PASSES);
         insert(&mut schedule, 12..100, 0);
-        assert_eq!(start_all(&mut schedule, now).len(), MAX_TURNS - MAX_RETRY_TURNS);
+        assert_eq!(start_all(&mut schedule, now).len(), MAX_PASSES - MAX_RETRY_PASSES);
     }
 
     #[test]
-    fn new_event_starts_no_second_turn() {
+    fn new_event_starts_no_second_pass() {
         let mut schedule = Schedule::default();
         let now = Instant::now();
         insert(&mut schedule, 0..1, 0);
-        schedule.start_turn(now).unwrap();
+        schedule.start_pass(now).unwrap();
         insert(&mut schedule, 0..1, 0);
         assert!(start_all(&mut schedule, now).is_empty());
     }
@@ -245,8 +245,8 @@ mod tests {
         let mut schedule = Schedule::default();
         let now = Instant::now();
         insert(&mut schedule, 0..2, 0);
-        let busy = schedule.start_turn(now).unwrap();
-        schedule.finish_turn(delivered(busy));
-        assert_eq!(schedule.start_turn(now).unwrap().namespace.as_str(), "1");
+        let busy = schedule.start_pass(now).unwrap();
+        schedule.finish_pass(delivered(busy));
+        assert_eq!(schedule.start_pass(now).unwrap().namespace.as_str(), "1");
     }
 }

@@ -20,18 +20,18 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     EndpointWorker, MAX_READ_SIZE,
-    schedule::{PROBE_INTERVAL, Schedule, Turn, TurnEnd},
+    schedule::{PROBE_INTERVAL, Pass, PassEnd, Schedule},
     wake_ups::WakeUps,
 };
 use crate::{delivery::SendError, formats::webhook::Webhook};
 
-/// A turn starts no further request after this long, so that other namespaces get theirs.
-const MAX_TURN_DURATION: Duration = Duration::from_secs(1);
+/// A pass starts no further request after this long, so that other namespaces get theirs.
+const MAX_PASS_DURATION: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct Progress {
     schedule: Schedule,
-    /// The events for the next turns. Each poll drops them, because they may have been erased.
+    /// The events for the next passes. Each poll drops them, because they may have been erased.
     read_ahead: HashMap<Namespace, TailPage>,
     /// Each poll or wake-up saves these. After a crash, their events are sent again, with the same
     /// ids.
@@ -41,7 +41,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// The events for a turn. If it has to read them, it also reads those for the next turns.
+    /// The events for a pass. If it has to read them, it also reads those for the next passes.
     async fn take_events(
         &mut self,
         store: &Deliveries,
@@ -54,7 +54,7 @@ impl Progress {
             self.read_ahead = logs.into_iter().map(|(log, _)| log.clone()).zip(tails).collect();
         }
         let mut tail = self.read_ahead.remove(&backlog.namespace);
-        // A shared read can leave out large events, and a turn without any would end the backoff.
+        // A shared read can leave out large events, and a pass without any would end the backoff.
         if let Some(TailPage { log, events: Ok(events) }) = &tail
             && events.is_empty()
             && backlog.cursor.revision < log.head
@@ -86,7 +86,7 @@ impl EndpointWorker {
         webhook: &Webhook,
     ) -> Result<(), Error> {
         let mut progress = Progress { may_have_stuck_logs: true, ..Default::default() };
-        let mut turns = FuturesUnordered::new();
+        let mut passes = FuturesUnordered::new();
         let mut next_poll = Instant::now();
         let mut wake_ups = WakeUps::new(&self.changed, 1);
         let mut is_woken = false;
@@ -108,18 +108,18 @@ impl EndpointWorker {
                 next_poll = Instant::now() + self.delays.poll_interval;
             }
 
-            while let Some(backlog) = progress.schedule.start_turn(Instant::now()) {
+            while let Some(backlog) = progress.schedule.start_pass(Instant::now()) {
                 let tail = progress.take_events(&self.store, &backlog).await?;
-                // A turn must not read the database. It is not polled while this loop waits for a
+                // A pass must not read the database. It is not polled while this loop waits for a
                 // connection, so it would never release its own.
                 let events = tail.events.as_deref().unwrap_or_default();
                 let stops =
                     self.endpoint.stop_filter(&self.store, &backlog.namespace, events).await?;
-                turns.push(self.run_turn(webhook, backlog, tail, stops));
+                passes.push(self.run_pass(webhook, backlog, tail, stops));
             }
 
             tokio::select! {
-                Some(turn) = turns.next() => self.finish_turn(&mut progress, turn),
+                Some(pass) = passes.next() => self.finish_pass(&mut progress, pass),
                 () = wake_ups.next(|log| self.needs_queueing(&progress.schedule, log)) => {
                     is_woken = true;
                 }
@@ -131,9 +131,9 @@ impl EndpointWorker {
 
         // A request that hangs may outlast the shutdown, so the other cursors don't wait for it.
         while progress.save_cursors(&self.store, lease).await?
-            && let Some(turn) = turns.next().await
+            && let Some(pass) = passes.next().await
         {
-            self.finish_turn(&mut progress, turn);
+            self.finish_pass(&mut progress, pass);
         }
         Ok(())
     }
@@ -167,52 +167,52 @@ impl EndpointWorker {
         Ok(())
     }
 
-    async fn run_turn(
+    async fn run_pass(
         &self,
         webhook: &Webhook,
         backlog: Backlog,
         tail: TailPage,
         stops: StopFilter,
-    ) -> Turn {
-        let mut turn =
-            Turn { backlog, has_delivered: false, event_time: None, end: TurnEnd::HasMore };
-        turn.end =
-            self.send_page(webhook, &mut turn, tail, &stops).await.unwrap_or_else(TurnEnd::Failed);
-        turn
+    ) -> Pass {
+        let mut pass =
+            Pass { backlog, has_delivered: false, event_time: None, end: PassEnd::HasMore };
+        pass.end =
+            self.send_page(webhook, &mut pass, tail, &stops).await.unwrap_or_else(PassEnd::Failed);
+        pass
     }
 
-    /// Makes one attempt for each event, and moves the turn's cursor past those that succeed.
+    /// Makes one attempt for each event, and moves the pass's cursor past those that succeed.
     async fn send_page(
         &self,
         webhook: &Webhook,
-        turn: &mut Turn,
+        pass: &mut Pass,
         tail: TailPage,
         stops: &StopFilter,
-    ) -> Result<TurnEnd, SendError> {
-        let deadline = Instant::now() + MAX_TURN_DURATION;
-        let namespace = &turn.backlog.namespace;
-        let page = self.page(namespace, turn.backlog.cursor, tail).map_err(SendError::retryable)?;
-        turn.backlog.cursor = page.start;
+    ) -> Result<PassEnd, SendError> {
+        let deadline = Instant::now() + MAX_PASS_DURATION;
+        let namespace = &pass.backlog.namespace;
+        let page = self.page(namespace, pass.backlog.cursor, tail).map_err(SendError::retryable)?;
+        pass.backlog.cursor = page.start;
 
         for logged in page.events {
             let ancestor_move = self.endpoint.ancestor_move(&logged, stops);
             if ancestor_move.is_some() || self.endpoint.subscribes_to_entry(&logged, stops) {
                 if self.draining.is_cancelled() || Instant::now() >= deadline {
-                    return Ok(TurnEnd::HasMore);
+                    return Ok(PassEnd::HasMore);
                 }
-                turn.event_time = Some(logged.entry.time());
+                pass.event_time = Some(logged.entry.time());
                 let event = match &ancestor_move {
                     Some(moved) => convert::ancestor_move(namespace, logged.revision, moved),
                     None => self.visible_event(namespace, &logged).map_err(SendError::retryable)?,
                 };
                 send_event(webhook, &event, logged.tag).await?;
                 self.metrics.delivered.inc();
-                turn.has_delivered = true;
+                pass.has_delivered = true;
             }
 
-            turn.backlog.cursor = logged.position();
+            pass.backlog.cursor = logged.position();
         }
-        Ok(if page.has_more { TurnEnd::HasMore } else { TurnEnd::CaughtUp })
+        Ok(if page.has_more { PassEnd::HasMore } else { PassEnd::CaughtUp })
     }
 
     /// An event without what the endpoint may not read.
@@ -228,30 +228,30 @@ impl EndpointWorker {
         convert::event(namespace, logged.revision, visible, &logged.annotations, &self.policy.get())
     }
 
-    fn finish_turn(&self, progress: &mut Progress, turn: Turn) {
-        let namespace = &turn.backlog.namespace;
-        let retry = turn.retry(self.delays.first_retry, Instant::now());
+    fn finish_pass(&self, progress: &mut Progress, pass: Pass) {
+        let namespace = &pass.backlog.namespace;
+        let retry = pass.retry(self.delays.first_retry, Instant::now());
         progress.may_have_stuck_logs |= retry.is_some();
-        progress.unsaved_cursors.insert(namespace.clone(), (turn.backlog.cursor, retry));
-        match &turn.end {
-            // Polls and wake-ups ignored the events that were appended during the turn.
-            TurnEnd::CaughtUp => self.changed.insert(namespace),
-            TurnEnd::HasMore => {}
-            TurnEnd::Failed(failure) => self.report_failure(&turn, failure),
+        progress.unsaved_cursors.insert(namespace.clone(), (pass.backlog.cursor, retry));
+        match &pass.end {
+            // Polls and wake-ups ignored the events that were appended during the pass.
+            PassEnd::CaughtUp => self.changed.insert(namespace),
+            PassEnd::HasMore => {}
+            PassEnd::Failed(failure) => self.report_failure(&pass, failure),
         }
-        progress.schedule.finish_turn(turn);
+        progress.schedule.finish_pass(pass);
     }
 
-    fn report_failure(&self, turn: &Turn, failure: &SendError) {
+    fn report_failure(&self, pass: &Pass, failure: &SendError) {
         self.metrics.failed.inc();
         if self.metrics.waiting_since.get() == 0 {
-            self.metrics.waiting_since.set(turn.event_time.map_or(0, Timestamp::as_second));
+            self.metrics.waiting_since.set(pass.event_time.map_or(0, Timestamp::as_second));
         }
-        let namespace = &turn.backlog.namespace;
-        let revision = turn.backlog.cursor.revision + 1;
+        let namespace = &pass.backlog.namespace;
+        let revision = pass.backlog.cursor.revision + 1;
         let why = format!("namespace {namespace} is stuck at revision {revision}: {failure}");
         // An ongoing outage logs only once a minute, but each stuck event must be named.
-        if self.outage.is_ongoing() && (turn.has_delivered || turn.backlog.failures == 0) {
+        if self.outage.is_ongoing() && (pass.has_delivered || pass.backlog.failures == 0) {
             tracing::warn!(endpoint = self.endpoint.name, "{why}");
         }
         self.record_outage(failure, &why);
