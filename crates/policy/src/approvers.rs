@@ -31,7 +31,8 @@ pub(super) fn named<'a>(
 }
 
 impl Policy {
-    /// The roles of each principal that a binding names. A distrusted one is no approver or stopper.
+    /// The roles of each principal that a binding names. A distrusted one is no approver or
+    /// stopper.
     pub fn named_roles(&self) -> BTreeMap<&Principal, BTreeSet<Role>> {
         let mut roles: BTreeMap<&Principal, BTreeSet<Role>> = BTreeMap::new();
         for binding in self.bindings() {

@@ -30,8 +30,8 @@ pub struct Masked {
 ///
 /// Secrets are the literal values of variables, options and headers with a secret's name. So are
 /// the credentials of well-known clients, a URL's password, a long token in its query, private
-/// keys, and tokens with a well-known prefix. A variable that the line expands stays visible. A line
-/// that cannot be parsed is not masked.
+/// keys, and tokens with a well-known prefix. A variable that the line expands stays visible. A
+/// line that cannot be parsed is not masked.
 ///
 /// Always send the result, because text that imitates a placeholder is escaped here.
 pub fn mask(

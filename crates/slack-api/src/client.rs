@@ -95,7 +95,8 @@ impl WebApi {
         Ok(Self { client, url: url.0.clone(), authorization })
     }
 
-    /// Calls a method such as `chat.update` once. `arguments` is an object, whose nulls are omitted.
+    /// Calls a method such as `chat.update` once. `arguments` is an object, whose nulls are
+    /// omitted.
     pub async fn call<T: DeserializeOwned>(
         &self,
         method: &str,

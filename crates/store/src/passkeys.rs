@@ -299,8 +299,8 @@ impl Store {
         self.write(REMOVE, &[&ids]).await.map(drop)
     }
 
-    /// Starts a day of grace for the passkeys of all principals except those `with_role`, and removes
-    /// the passkeys whose day has ended. Returns both kinds, each only once.
+    /// Starts a day of grace for the passkeys of all principals except those `with_role`, and
+    /// removes the passkeys whose day has ended. Returns both kinds, each only once.
     ///
     /// `was_running` says whether this server has been reviewing regularly until now. If not, the
     /// time since any server's last review was downtime, and does not count towards the day.

@@ -81,8 +81,8 @@ impl ApprovalService {
         Ok(details)
     }
 
-    /// A page of the used approvals and budget uses that some stops would have blocked, from an hour
-    /// before the first stop. It has only those that the caller may list.
+    /// A page of the used approvals and budget uses that some stops would have blocked, from an
+    /// hour before the first stop. It has only those that the caller may list.
     pub async fn runs_before_stops(
         &self,
         caller: &Caller,

@@ -21,7 +21,8 @@ use uuid::Uuid;
 use super::NewStop;
 use crate::rpc::{ApprovalService, workspace_names::Deleted};
 
-/// How many open approvals a preview lists. Their titles need their contexts, but the count doesn't.
+/// How many open approvals a preview lists. Their titles need their contexts, but the count
+/// doesn't.
 const MAX_LISTED_APPROVALS: usize = 10;
 
 /// The time limit for counting.
@@ -80,7 +81,8 @@ impl ApprovalService {
         Ok(self.impact(caller, stops).await)
     }
 
-    /// A failure leaves parts of the result unknown, because it must not keep anybody from stopping.
+    /// A failure leaves parts of the result unknown, because it must not keep anybody from
+    /// stopping.
     pub(super) async fn impact(&self, caller: &Caller, mut stops: Vec<Stop>) -> Impact {
         let store = self.store.of(caller);
         let people = caller.policy().people();

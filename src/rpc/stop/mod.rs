@@ -128,7 +128,8 @@ impl ApprovalService {
         Ok(proto::ResumeResponse {})
     }
 
-    /// Ends a stop if the caller may. Returns `false`, and changes nothing, if it has already ended.
+    /// Ends a stop if the caller may. Returns `false`, and changes nothing, if it has already
+    /// ended.
     pub async fn resume_stop(
         &self,
         caller: &Caller,

@@ -90,7 +90,8 @@ impl ApprovalService {
         suggestions
     }
 
-    /// The distinct recent requesters in a subtree, or in the caller's scope if `workspace` is empty.
+    /// The distinct recent requesters in a subtree, or in the caller's scope if `workspace` is
+    /// empty.
     async fn requesters_in(
         &self,
         caller: &Caller,

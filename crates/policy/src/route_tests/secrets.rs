@@ -1,4 +1,5 @@
-//! Secrets that are hidden by the names of their fields or by their shapes, and bodies without a type.
+//! Secrets that are hidden by the names of their fields or by their shapes, and bodies without a
+//! type.
 
 use approval_routes::without_hidden_values;
 

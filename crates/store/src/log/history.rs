@@ -159,7 +159,8 @@ impl Store {
         self.expects_changed_history
     }
 
-    /// Fails with [`StoreError::OtherHistory`] unless this handle may change approvals in `history`.
+    /// Fails with [`StoreError::OtherHistory`] unless this handle may change approvals in
+    /// `history`.
     pub(crate) fn check_history_allows_writes(&self, history: History) -> Result<(), StoreError> {
         if self.writes_new_history || history.is_changed() == self.expects_changed_history {
             Ok(())

@@ -166,7 +166,8 @@ impl Store {
 }
 
 impl NewHistory {
-    /// Records the database's history, and removes the marker. Call it once every namespace has its new history.
+    /// Records the database's history, and removes the marker. Call it once every namespace has its
+    /// new history.
     ///
     /// A dump has no statistics. Without them, the planner reads whole tables.
     pub async fn end(self) -> Result<(), StoreError> {

@@ -121,7 +121,8 @@ async fn strings(database: &Database, query: &str) -> Vec<String> {
 
 /// Fails for a new table with tenants' rows, until this test fills it too.
 async fn assert_every_table_is_filled(database: &Database, tenant: &str) {
-    // A cursor is only a position. Announcements have no text, and the Slack app's tests erase them.
+    // A cursor is only a position. Announcements have no text, and the Slack app's tests erase
+    // them.
     let tables = "SELECT table_name::text FROM information_schema.columns
         WHERE table_schema = 'approval_authority' AND column_name = 'namespace'
             AND table_name NOT IN ('endpoint_cursors', 'announcements')";

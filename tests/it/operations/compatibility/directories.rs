@@ -1,4 +1,5 @@
-//! The data directories of `dev` and `init`, and an archive of `backup`, as each release wrote them.
+//! The data directories of `dev` and `init`, and an archive of `backup`, as each release wrote
+//! them.
 
 use std::{
     fs,
