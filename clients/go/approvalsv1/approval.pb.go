@@ -576,6 +576,9 @@ const (
 	NoticeKind_NOTICE_KIND_RECENT_REVOCATION NoticeKind = 24
 	// A variant of this proxied request was approved and ran, such as one with another query.
 	NoticeKind_NOTICE_KIND_VARIANT_RAN NoticeKind = 25
+	// Its namespace has a tree, but its workspace is not in it. Omitted beside
+	// NOTICE_KIND_TOO_FEW_APPROVERS, whose message says so too.
+	NoticeKind_NOTICE_KIND_WORKSPACE_UNREGISTERED NoticeKind = 26
 )
 
 // Enum value maps for NoticeKind.
@@ -607,6 +610,7 @@ var (
 		23: "NOTICE_KIND_UNCOUNTED_VERDICTS",
 		24: "NOTICE_KIND_RECENT_REVOCATION",
 		25: "NOTICE_KIND_VARIANT_RAN",
+		26: "NOTICE_KIND_WORKSPACE_UNREGISTERED",
 	}
 	NoticeKind_value = map[string]int32{
 		"NOTICE_KIND_UNSPECIFIED":             0,
@@ -635,6 +639,7 @@ var (
 		"NOTICE_KIND_UNCOUNTED_VERDICTS":      23,
 		"NOTICE_KIND_RECENT_REVOCATION":       24,
 		"NOTICE_KIND_VARIANT_RAN":             25,
+		"NOTICE_KIND_WORKSPACE_UNREGISTERED":  26,
 	}
 )
 
@@ -1778,8 +1783,12 @@ type ReaderView struct {
 	// Whether on_behalf_of is exactly one of the caller's names, so that you can
 	// show "for you". The rule against self-approval also matches similar names.
 	OnBehalfOfCaller bool `protobuf:"varint,9,opt,name=on_behalf_of_caller,json=onBehalfOfCaller,proto3" json:"on_behalf_of_caller,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Who else can give the next approval. Unset if it is not pending, if nobody can
+	// approve it, if only DisplayHints.missing_groups can, or if the caller may not list
+	// its workspace.
+	PossibleApprovers *PossibleApprovers `protobuf:"bytes,10,opt,name=possible_approvers,json=possibleApprovers,proto3" json:"possible_approvers,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ReaderView) Reset() {
@@ -1861,6 +1870,100 @@ func (x *ReaderView) GetOnBehalfOfCaller() bool {
 	return false
 }
 
+func (x *ReaderView) GetPossibleApprovers() *PossibleApprovers {
+	if x != nil {
+		return x.PossibleApprovers
+	}
+	return nil
+}
+
+// The approvers whom the policy names for a pending request, apart from the caller and
+// the principals whose approval would not count. None of the names is escaped. The
+// first three fields have at most 8 entries in all, where the workspaces count as one.
+type PossibleApprovers struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Such as "corp:alice". Of those with the same subject, only one is listed.
+	Principals []string `protobuf:"bytes,1,rep,name=principals,proto3" json:"principals,omitempty"`
+	// Such as "corp:sre". The authority does not know who is in a group.
+	Groups []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Stands for the groups from placeholders, whose names could reveal a hidden ancestor.
+	// Show it as "an approver of A or B". It has the display names, or else the ids, of
+	// the request's workspace and of its parent, if the caller may list that.
+	Workspaces []string `protobuf:"bytes,3,rep,name=workspaces,proto3" json:"workspaces,omitempty"`
+	// How many entries are left out.
+	OmittedCount int32 `protobuf:"varint,4,opt,name=omitted_count,json=omittedCount,proto3" json:"omitted_count,omitempty"`
+	// The names in [[people]] of those who can approve in Slack, whose ids tell a reader
+	// nothing. They are not in principals.
+	SlackUsers    []string `protobuf:"bytes,5,rep,name=slack_users,json=slackUsers,proto3" json:"slack_users,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PossibleApprovers) Reset() {
+	*x = PossibleApprovers{}
+	mi := &file_approvals_v1_approval_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PossibleApprovers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PossibleApprovers) ProtoMessage() {}
+
+func (x *PossibleApprovers) ProtoReflect() protoreflect.Message {
+	mi := &file_approvals_v1_approval_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PossibleApprovers.ProtoReflect.Descriptor instead.
+func (*PossibleApprovers) Descriptor() ([]byte, []int) {
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PossibleApprovers) GetPrincipals() []string {
+	if x != nil {
+		return x.Principals
+	}
+	return nil
+}
+
+func (x *PossibleApprovers) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *PossibleApprovers) GetWorkspaces() []string {
+	if x != nil {
+		return x.Workspaces
+	}
+	return nil
+}
+
+func (x *PossibleApprovers) GetOmittedCount() int32 {
+	if x != nil {
+		return x.OmittedCount
+	}
+	return 0
+}
+
+func (x *PossibleApprovers) GetSlackUsers() []string {
+	if x != nil {
+		return x.SlackUsers
+	}
+	return nil
+}
+
 // Something that an approver should read before deciding.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1897,7 +2000,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[9]
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1909,7 +2012,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[9]
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1922,7 +2025,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{9}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Notice) GetKind() NoticeKind {
@@ -2008,7 +2111,7 @@ type NoticeParts struct {
 
 func (x *NoticeParts) Reset() {
 	*x = NoticeParts{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	mi := &file_approvals_v1_approval_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2123,7 @@ func (x *NoticeParts) String() string {
 func (*NoticeParts) ProtoMessage() {}
 
 func (x *NoticeParts) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	mi := &file_approvals_v1_approval_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2136,7 @@ func (x *NoticeParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeParts.ProtoReflect.Descriptor instead.
 func (*NoticeParts) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NoticeParts) GetBeforeTime() string {
@@ -2068,7 +2171,7 @@ type ShellWarning struct {
 
 func (x *ShellWarning) Reset() {
 	*x = ShellWarning{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[11]
+	mi := &file_approvals_v1_approval_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2183,7 @@ func (x *ShellWarning) String() string {
 func (*ShellWarning) ProtoMessage() {}
 
 func (x *ShellWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[11]
+	mi := &file_approvals_v1_approval_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2196,7 @@ func (x *ShellWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShellWarning.ProtoReflect.Descriptor instead.
 func (*ShellWarning) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{11}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShellWarning) GetRule() string {
@@ -2232,7 +2335,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x12!\n" +
 	"\fbefore_count\x18\x03 \x01(\x05R\vbeforeCount\x12\x1f\n" +
 	"\vafter_count\x18\x04 \x01(\x05R\n" +
-	"afterCount\"\xeb\x02\n" +
+	"afterCount\"\xbb\x03\n" +
 	"\n" +
 	"ReaderView\x123\n" +
 	"\aapprove\x18\x01 \x01(\x0e2\x19.approvals.v1.EligibilityR\aapprove\x12-\n" +
@@ -2241,7 +2344,20 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x12&\n" +
 	"\x04stop\x18\x06 \x01(\v2\x12.approvals.v1.StopR\x04stop\x120\n" +
 	"\x14compared_approval_id\x18\b \x01(\tR\x12comparedApprovalId\x12-\n" +
-	"\x13on_behalf_of_caller\x18\t \x01(\bR\x10onBehalfOfCallerJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xe9\x02\n" +
+	"\x13on_behalf_of_caller\x18\t \x01(\bR\x10onBehalfOfCaller\x12N\n" +
+	"\x12possible_approvers\x18\n" +
+	" \x01(\v2\x1f.approvals.v1.PossibleApproversR\x11possibleApproversJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xb1\x01\n" +
+	"\x11PossibleApprovers\x12\x1e\n" +
+	"\n" +
+	"principals\x18\x01 \x03(\tR\n" +
+	"principals\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\x12\x1e\n" +
+	"\n" +
+	"workspaces\x18\x03 \x03(\tR\n" +
+	"workspaces\x12#\n" +
+	"\romitted_count\x18\x04 \x01(\x05R\fomittedCount\x12\x1f\n" +
+	"\vslack_users\x18\x05 \x03(\tR\n" +
+	"slackUsers\"\xe9\x02\n" +
 	"\x06Notice\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
@@ -2324,7 +2440,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x18NOTICE_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14NOTICE_SCOPE_REQUEST\x10\x01\x12\x1a\n" +
 	"\x16NOTICE_SCOPE_OPERATION\x10\x02\x12\x17\n" +
-	"\x13NOTICE_SCOPE_ACTION\x10\x03*\xb6\x06\n" +
+	"\x13NOTICE_SCOPE_ACTION\x10\x03*\xde\x06\n" +
 	"\n" +
 	"NoticeKind\x12\x1b\n" +
 	"\x17NOTICE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
@@ -2353,7 +2469,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1eNOTICE_KIND_EARLIER_RUN_FAILED\x10\x16\x12\"\n" +
 	"\x1eNOTICE_KIND_UNCOUNTED_VERDICTS\x10\x17\x12!\n" +
 	"\x1dNOTICE_KIND_RECENT_REVOCATION\x10\x18\x12\x1b\n" +
-	"\x17NOTICE_KIND_VARIANT_RAN\x10\x19*L\n" +
+	"\x17NOTICE_KIND_VARIANT_RAN\x10\x19\x12&\n" +
+	"\"NOTICE_KIND_WORKSPACE_UNREGISTERED\x10\x1a*L\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NORMAL\x10\x01\x12\x11\n" +
@@ -2373,7 +2490,7 @@ func file_approvals_v1_approval_proto_rawDescGZIP() []byte {
 }
 
 var file_approvals_v1_approval_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_approvals_v1_approval_proto_goTypes = []any{
 	(ApprovalState)(0),            // 0: approvals.v1.ApprovalState
 	(Decision)(0),                 // 1: approvals.v1.Decision
@@ -2393,59 +2510,61 @@ var file_approvals_v1_approval_proto_goTypes = []any{
 	(*DisplayHints)(nil),          // 15: approvals.v1.DisplayHints
 	(*Highlight)(nil),             // 16: approvals.v1.Highlight
 	(*ReaderView)(nil),            // 17: approvals.v1.ReaderView
-	(*Notice)(nil),                // 18: approvals.v1.Notice
-	(*NoticeParts)(nil),           // 19: approvals.v1.NoticeParts
-	(*ShellWarning)(nil),          // 20: approvals.v1.ShellWarning
-	(*structpb.Struct)(nil),       // 21: google.protobuf.Struct
-	(*BudgetExcess)(nil),          // 22: approvals.v1.BudgetExcess
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*Stop)(nil),                  // 24: approvals.v1.Stop
+	(*PossibleApprovers)(nil),     // 18: approvals.v1.PossibleApprovers
+	(*Notice)(nil),                // 19: approvals.v1.Notice
+	(*NoticeParts)(nil),           // 20: approvals.v1.NoticeParts
+	(*ShellWarning)(nil),          // 21: approvals.v1.ShellWarning
+	(*structpb.Struct)(nil),       // 22: google.protobuf.Struct
+	(*BudgetExcess)(nil),          // 23: approvals.v1.BudgetExcess
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*Stop)(nil),                  // 25: approvals.v1.Stop
 }
 var file_approvals_v1_approval_proto_depIdxs = []int32{
-	21, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
-	22, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
+	22, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
+	23, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
 	0,  // 2: approvals.v1.Approval.state:type_name -> approvals.v1.ApprovalState
 	10, // 3: approvals.v1.Approval.verdicts:type_name -> approvals.v1.Verdict
-	23, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
-	23, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
-	23, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
-	23, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
+	24, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
+	24, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
+	24, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
+	24, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
 	2,  // 8: approvals.v1.Approval.result:type_name -> approvals.v1.OperationResult
-	23, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
+	24, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
 	11, // 10: approvals.v1.Approval.cancellation:type_name -> approvals.v1.Cancellation
-	23, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
+	24, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
 	12, // 12: approvals.v1.Approval.follow_up:type_name -> approvals.v1.FollowUp
-	23, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
+	24, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
 	13, // 14: approvals.v1.Approval.series:type_name -> approvals.v1.SeriesStatus
 	15, // 15: approvals.v1.Approval.display_hints:type_name -> approvals.v1.DisplayHints
 	17, // 16: approvals.v1.Approval.reader_view:type_name -> approvals.v1.ReaderView
 	1,  // 17: approvals.v1.Verdict.decision:type_name -> approvals.v1.Decision
-	23, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
+	24, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
 	3,  // 19: approvals.v1.Cancellation.cause:type_name -> approvals.v1.CancellationCause
-	23, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
-	23, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
-	23, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
+	24, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
+	24, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
+	24, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
 	14, // 23: approvals.v1.SeriesStatus.last_run:type_name -> approvals.v1.Run
-	23, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
-	23, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
+	24, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
+	24, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
 	2,  // 26: approvals.v1.Run.result:type_name -> approvals.v1.OperationResult
 	8,  // 27: approvals.v1.DisplayHints.severity:type_name -> approvals.v1.Severity
 	16, // 28: approvals.v1.DisplayHints.highlights:type_name -> approvals.v1.Highlight
-	20, // 29: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
+	21, // 29: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
 	4,  // 30: approvals.v1.DisplayHints.policy_change:type_name -> approvals.v1.PolicyChange
 	5,  // 31: approvals.v1.ReaderView.approve:type_name -> approvals.v1.Eligibility
 	5,  // 32: approvals.v1.ReaderView.deny:type_name -> approvals.v1.Eligibility
-	18, // 33: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
-	24, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
-	7,  // 35: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
-	23, // 36: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	6,  // 37: approvals.v1.Notice.scope:type_name -> approvals.v1.NoticeScope
-	19, // 38: approvals.v1.Notice.parts:type_name -> approvals.v1.NoticeParts
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	19, // 33: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
+	25, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
+	18, // 35: approvals.v1.ReaderView.possible_approvers:type_name -> approvals.v1.PossibleApprovers
+	7,  // 36: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
+	24, // 37: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	6,  // 38: approvals.v1.Notice.scope:type_name -> approvals.v1.NoticeScope
+	20, // 39: approvals.v1.Notice.parts:type_name -> approvals.v1.NoticeParts
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_approval_proto_init() }
@@ -2461,7 +2580,7 @@ func file_approvals_v1_approval_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_approvals_v1_approval_proto_rawDesc), len(file_approvals_v1_approval_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

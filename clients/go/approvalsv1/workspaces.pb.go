@@ -255,7 +255,13 @@ type ListWorkspacesRequest struct {
 	PageSize int32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The previous page's next_page_token, which is opaque. The namespace must be
 	// the same, or the call is INVALID_ARGUMENT.
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only the workspaces with these ids, at most 1,000. Empty: all the caller may
+	// see. An id that is unknown, deleted or hidden from the caller is left out.
+	//
+	// Servers of version 0.1.0 ignore this field and list all workspaces, so check
+	// the ids in the response, and follow next_page_token.
+	WorkspaceIds  []string `protobuf:"bytes,4,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -309,6 +315,13 @@ func (x *ListWorkspacesRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListWorkspacesRequest) GetWorkspaceIds() []string {
+	if x != nil {
+		return x.WorkspaceIds
+	}
+	return nil
 }
 
 // One page of workspaces.
@@ -483,12 +496,13 @@ const file_approvals_v1_workspaces_proto_rawDesc = "" +
 	"\x13PutWorkspaceRequest\x125\n" +
 	"\tworkspace\x18\x01 \x01(\v2\x17.approvals.v1.WorkspaceR\tworkspace\"M\n" +
 	"\x14PutWorkspaceResponse\x125\n" +
-	"\tworkspace\x18\x01 \x01(\v2\x17.approvals.v1.WorkspaceR\tworkspace\"q\n" +
+	"\tworkspace\x18\x01 \x01(\v2\x17.approvals.v1.WorkspaceR\tworkspace\"\x96\x01\n" +
 	"\x15ListWorkspacesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"y\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12#\n" +
+	"\rworkspace_ids\x18\x04 \x03(\tR\fworkspaceIds\"y\n" +
 	"\x16ListWorkspacesResponse\x127\n" +
 	"\n" +
 	"workspaces\x18\x01 \x03(\v2\x17.approvals.v1.WorkspaceR\n" +
