@@ -156,6 +156,18 @@ fn hosts_and_text_that_could_run_stay_visible() {
 }
 
 #[test]
+fn percent_encoded_command_or_host_stays_visible() {
+    for (text, expected) in [
+        ("cmd=DB_PASSWORD=a%3Breboot", "cmd=DB_PASSWORD=█%3Breboot"),
+        ("cmd=DB_PASSWORD=a+reboot", "cmd=DB_PASSWORD=█+reboot"),
+        ("url=https://a:b%40prod%2F@staging", "url=https://a:█%40prod%2F@staging"),
+        ("url=postgres://a:p%40ss@db", "url=postgres://a:█@db"),
+    ] {
+        assert_eq!(hidden(text, Encoding::Percent), expected);
+    }
+}
+
+#[test]
 fn percent_encoded_secret_is_found() {
     let text = "é%C3&url=postgres%3A%2F%2Fsam%3Ahunter2%40db&h=Authorization:+Bearer+abc";
     let expected = "é%C3&url=postgres%3A%2F%2Fsam%3A█%40db&h=Authorization:+Bearer+█";

@@ -100,7 +100,7 @@ pub(crate) fn first_kind(text: &str) -> Option<Kind> {
 /// Replaces each secret and each JWT in a text with `***`, even if it is percent-encoded. The
 /// result can be longer than the text.
 pub fn mask(text: &str) -> String {
-    let secrets = search(text, Encoding::Percent, |text| {
+    let secrets = search(text, Encoding::Percent, |text, _| {
         let named = assignments::find(text).into_iter().map(|assignment| assignment.value);
         by_shape(text).map(|(_, range)| range).chain(named).chain(shapes::jwts(text)).collect()
     });
@@ -114,16 +114,22 @@ pub fn mask(text: &str) -> String {
 /// A sender could dress up a command or a host as a secret. So a range ends before the first
 /// character that may start something else, and a variable that the text reads stays visible.
 pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
-    search(text, encoding, |text| {
+    search(text, encoding, |text, encoding| {
+        // An escape or a `+` can stand for an operator or a space, so only the decoded reading may
+        // hide one.
+        let stops = match encoding {
+            Encoding::Plain => "",
+            Encoding::Percent => "%+",
+        };
         let shaped = by_shape(text).filter_map(|(kind, range)| match kind {
             Kind::PrivateKey => shapes::is_surely_key_line(&text[range.clone()]).then_some(range),
-            _ => Some(inert_start(text, range, "")),
+            _ => Some(inert_start(text, range, stops)),
         });
-        shaped.chain(hideable_values(text)).chain(shapes::jwts(text)).collect()
+        shaped.chain(hideable_values(text, stops)).chain(shapes::jwts(text)).collect()
     })
 }
 
-fn hideable_values(text: &str) -> Vec<Range<usize>> {
+fn hideable_values(text: &str, stops: &str) -> Vec<Range<usize>> {
     let assignments = assignments::find(text);
     if assignments.is_empty() || reads_variables_indirectly(text) {
         return Vec::new();
@@ -138,7 +144,8 @@ fn hideable_values(text: &str) -> Vec<Range<usize>> {
         // In a URL, a host or another parameter could follow.
         let may_be_in_url = before.ends_with(['?', '&']) || !starts_word && *has_url;
         if !expanded.contains(&text[name]) {
-            ranges.push(inert_start(text, value, if may_be_in_url { "@%#?" } else { "" }));
+            let stops = [stops, if may_be_in_url { "@%#?" } else { "" }].concat();
+            ranges.push(inert_start(text, value, &stops));
         }
     }
     ranges
@@ -159,18 +166,18 @@ fn inert_start(text: &str, secret: Range<usize>, stops: &str) -> Range<usize> {
     secret.start..secret.start + length
 }
 
-/// Applies `find` to each reading of a text. Joins the ranges that overlap, and those with only
-/// white space between them, such as the lines of a key.
+/// Applies `find` to each reading of a text and its encoding. Joins the ranges that overlap, and
+/// those with only white space between them, such as the lines of a key.
 fn search(
     text: &str,
     encoding: Encoding,
-    find: impl Fn(&str) -> Vec<Range<usize>>,
+    find: impl Fn(&str, Encoding) -> Vec<Range<usize>>,
 ) -> Vec<Range<usize>> {
-    let mut ranges = find(text);
+    let mut ranges = find(text, encoding);
     if encoding == Encoding::Percent
         && let Some(decoded) = Decoded::new(text)
     {
-        let found = joined(&decoded.text, find(&decoded.text));
+        let found = joined(&decoded.text, find(&decoded.text, Encoding::Plain));
         ranges.extend(found.into_iter().map(|range| decoded.in_original(range)));
     }
     joined(text, ranges)
