@@ -168,6 +168,16 @@ fn percent_encoded_command_or_host_stays_visible() {
 }
 
 #[test]
+fn comment_in_sql_stays_visible() {
+    for (text, expected) in [
+        ("WHERE id=7 AND PASSWORD=1/**/OR/**/true", "WHERE id=7 AND PASSWORD=█/**/OR/**/true"),
+        ("WHERE PASSWORD=password-- AND id=7", "WHERE PASSWORD=█-- AND id=7"),
+    ] {
+        assert_eq!(hidden(text, Encoding::Plain), expected);
+    }
+}
+
+#[test]
 fn percent_encoded_secret_is_found() {
     let text = "é%C3&url=postgres%3A%2F%2Fsam%3Ahunter2%40db&h=Authorization:+Bearer+abc";
     let expected = "é%C3&url=postgres%3A%2F%2Fsam%3A█%40db&h=Authorization:+Bearer+█";

@@ -145,10 +145,17 @@ fn hideable_values(text: &str, stops: &str) -> Vec<Range<usize>> {
         let may_be_in_url = before.ends_with(['?', '&']) || !starts_word && *has_url;
         if !expanded.contains(&text[name]) {
             let stops = [stops, if may_be_in_url { "@%#?" } else { "" }].concat();
-            ranges.push(inert_start(text, value, &stops));
+            ranges.push(before_comment(text, inert_start(text, value, &stops)));
         }
     }
     ranges
+}
+
+/// The part of a value before a comment of SQL, which can replace a space or remove a condition.
+fn before_comment(text: &str, secret: Range<usize>) -> Range<usize> {
+    let value = &text[secret.clone()];
+    let comment = ["--", "/*", "*/"].into_iter().filter_map(|mark| value.find(mark)).min();
+    secret.start..secret.start + comment.unwrap_or(value.len())
 }
 
 /// `NAME` in `NAME/bin` and in `{NAME}`.
