@@ -175,6 +175,18 @@ async fn preview_result_and_banner_say_in_their_headlines_that_nobody_matched() 
 }
 
 #[tokio::test]
+async fn result_says_in_its_headline_that_the_name_was_not_checked() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+    let id = site.process.caller("alice").await.stop("", "Everyone").await.unwrap();
+    site.database.execute("ALTER TABLE approval_authority.budget_uses RENAME TO hidden").await;
+
+    let page = olga.read(&format!("/stopped?stop={id}")).await;
+
+    check(&heading(&page), &["Stopped, but not checked", "Everyone"], &[]);
+}
+
+#[tokio::test]
 async fn blank_name_stops_nothing() {
     let site = start_with_users().await;
     let olga = Reader::new(&site, "olga", &["on-call"]).await;

@@ -55,7 +55,9 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
     let first = &lines.first().ok_or(Error::StopNotFound)?.stop;
 
     // Fails for a reader who may see the stops, but could not have created them.
-    let impact = inbox.service.past_impact(caller, namespace, ids).await.unwrap_or_default();
+    let impact = inbox.service.past_impact(caller, namespace, ids).await;
+    let may_stop = !matches!(impact, Err(Error::NotAnApprover));
+    let impact = impact.unwrap_or_default();
     let mut stopped = Vec::new();
     let mut unmatched = Vec::new();
     let mut resumed = Vec::new();
@@ -86,7 +88,13 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
         if !resumed.is_empty() {
             paragraphs.push(format!("Resumed since then: {}.", targets(&resumed)));
         }
-        format!("Stopped: {}", targets(&stopped))
+
+        let has_name = !first.workspace_id.is_empty() || !first.requester.is_empty();
+        if may_stop && has_name && impact.matched == StopMatch::Unchecked {
+            format!("Stopped, but not checked against the known names: {}", targets(&stopped))
+        } else {
+            format!("Stopped: {}", targets(&stopped))
+        }
     } else if !resumed.is_empty() {
         paragraphs
             .push("Somebody has resumed this stop, so it no longer blocks anything.".to_owned());
