@@ -10,7 +10,9 @@ use futures_util::future::join_all;
 use super::Receiver;
 use crate::{
     announcements::Announcer,
+    edit::Edit,
     notify::{Endpoint, SHORT_DELAYS},
+    server::policy_text,
     snapshot::assert_snapshot,
 };
 
@@ -134,6 +136,26 @@ async fn follow_ups_share_one_message_after_an_outage() {
     assert!(text.starts_with("`25 approvals have changed`"), "{text}");
     assert_eq!(text.matches("Denied: Delete workspace").count(), 10, "{text}");
     assert!(text.ends_with("`15 more: 15 denied`"), "{text}");
+}
+
+#[tokio::test]
+async fn follow_ups_that_do_not_fit_are_counted_by_their_outcome() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("team", "slack", &format!("http://{}/x", chat.address), "");
+    let title = "删".repeat(80) + " {workspace}";
+    let policy = policy_text().set("actions.delete_workspace.title", title);
+    let mut team = Announcer::with_policy(&endpoint.config, DELAYS, &policy).await;
+    let workspaces: Vec<String> = (0..10).map(|number| format!("w{number}")).collect();
+    let ids = join_all(workspaces.iter().map(|name| team.announce(name))).await;
+    chat.received();
+
+    team.drain().await;
+    join_all(ids.iter().map(|id| team.alice.deny(id))).await;
+    team.start().await;
+
+    let [text] = &messages(&team, &mut chat).await[..] else { panic!("expected one message") };
+    let omitted = 10 - text.matches("Denied: ").count();
+    assert!(text.ends_with(&format!("and {omitted} more: {omitted} denied")), "{text}");
 }
 
 #[tokio::test]

@@ -28,19 +28,24 @@ impl FollowUps {
             return None;
         }
 
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for stage in &self.others {
-            let word = match stage {
-                Stage::State(state) => state.word(),
-                Stage::Result(OperationResult::Succeeded) => "succeeded",
-                Stage::Result(OperationResult::Failed) => "failed",
-                Stage::Result(OperationResult::Unknown) => "with an unknown result",
-            };
-            *counts.entry(word).or_default() += 1;
-        }
-        let counts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
-        Some(format!("{} more: {}", self.others.len(), counts.join(", ")))
+        let words = self.others.iter().map(|stage| match stage {
+            Stage::State(state) => state.word(),
+            Stage::Result(OperationResult::Succeeded) => "succeeded",
+            Stage::Result(OperationResult::Failed) => "failed",
+            Stage::Result(OperationResult::Unknown) => "with an unknown result",
+        });
+        Some(format!("{} more: {}", self.others.len(), count_outcomes(words)))
     }
+}
+
+/// `20 denied, 10 expired`.
+pub(super) fn count_outcomes<'a>(words: impl Iterator<Item = &'a str>) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for word in words {
+        *counts.entry(word).or_default() += 1;
+    }
+    let counts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
+    counts.join(", ").to_lowercase()
 }
 
 impl Message {

@@ -276,7 +276,13 @@ impl Message {
             let next = section.text(several, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
-                let mut rest = format!("and {} more", request_count(&self.sections[shown..]));
+                let omitted = &self.sections[shown..];
+                let mut rest = format!("and {} more", request_count(omitted));
+                // No later message says what became of them.
+                if !self.sections.iter().any(Section::is_pending) {
+                    let outcomes = omitted.iter().map(Section::heading_without_title);
+                    rest = format!("{rest}: {}", follow_ups::count_outcomes(outcomes));
+                }
                 if let Some(link) = &link {
                     rest = rest + "\n" + link;
                 }
