@@ -210,7 +210,7 @@ jobs:
               buildah manifest add "list$variant" "docker-archive:dist/approval-authority-$version-$arch$variant-image.tar"
             done
             buildah manifest push --all --format v2s2 "list$variant" "docker://$image:$version$variant"
-            # Asks the registry: see findings/buildah-digestfile-hides-failed-push.sh.
+            # Asks the registry, because with --digestfile, buildah 1.28.2 and 1.43.0 exit with 0 after a failed push.
             digest=$(skopeo inspect --format '{{.Digest}}' "docker://$image:$version$variant")
             echo "digest$variant=$digest" >>"$GITHUB_OUTPUT"
           done

@@ -70,9 +70,9 @@ async fn import_shares_bounded_transactions() {
 
 /// Commits `holder`'s transaction, and lets the two sessions that wait for the log go first.
 ///
-/// PostgreSQL gives a free row lock to a newcomer if the waiter's process has not run yet
-/// (`findings/postgresql-row-lock-passes-its-waiter.sh`). Table locks are granted in order, so a
-/// request for a table lock blocks newcomers until both waiters have committed.
+/// PostgreSQL 18.6 gives a free row lock to a newcomer if the waiter's process has not run yet.
+/// Table locks are granted in order, so a request for a table lock blocks newcomers until both
+/// waiters have committed.
 async fn unlock_for_the_two_waiters(database: &Database, holder: &Client) {
     let barrier = "BEGIN; LOCK TABLE approval_authority.log_locks IN EXCLUSIVE MODE; COMMIT";
     tokio::join!(database.execute(barrier), async {
