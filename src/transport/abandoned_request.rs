@@ -1,9 +1,9 @@
 //! Reads the rest of an HTTP/2 request that its call has abandoned, as a refused call does.
 //!
-//! h2 charges each small DATA frame to a budget of the connection, and refunds it when the frame is
-//! read. A frame that arrives after its request was dropped is never refunded, so about a thousand
-//! refused calls would close the connection. Behind a load balancer, they need only one client with
-//! an expired token, and everybody else's calls would fail.
+//! h2 0.4.21 charges each small DATA frame to a budget of the connection, and refunds it when the
+//! frame is read. A frame that arrives after its request was dropped is never refunded, so about a
+//! thousand refused calls would close the connection. Behind a load balancer, they need only one
+//! client with an expired token, and everybody else's calls would fail.
 
 use std::{
     pin::Pin,

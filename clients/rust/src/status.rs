@@ -56,8 +56,8 @@ pub fn http_status(status: &Status) -> Option<StatusCode> {
     (http != StatusCode::OK && reason(status).is_empty()).then_some(http)
 }
 
-/// Gives an error page the code that gRPC specifies for its HTTP status. tonic reads the page as a
-/// message, and complains about its "compression flag".
+/// Gives an error page the code that gRPC specifies for its HTTP status. tonic 0.14.11 reads the
+/// page as a message, and complains about its "compression flag".
 pub(super) fn explain_error_page(status: Status) -> Status {
     let Some(http) = http_status(&status) else { return status };
     let code = match http.as_u16() {

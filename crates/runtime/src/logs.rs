@@ -85,8 +85,8 @@ impl ServerLog {
 
 impl Drop for ServerLog {
     fn drop(&mut self) {
-        // The guard has timeouts of its own. But if the queue is full, it reports that on stdout,
-        // which can be the same stalled pipe.
+        // The guard has timeouts of its own. But if the queue is full, tracing-appender 0.2.6
+        // reports that on stdout, which can be the same stalled pipe.
         let worker = self.worker.take();
         let (finished, flushed) = mpsc::channel::<()>();
         let _ = thread::Builder::new().spawn(move || drop((worker, finished)));

@@ -21,6 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A message is in the trailers twice, once percent-encoded and once in base64. Most gRPC runtimes
 /// accept 8 KiB of trailers, and report more as a transport error without the reason.
+/// grpcio 1.86.1 does so at random between 8 and 16 KiB.
 const MAX_MESSAGE_BYTES: usize = 1_000;
 
 const MAX_LISTED_GROUPS: usize = 5;

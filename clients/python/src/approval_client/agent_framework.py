@@ -88,6 +88,7 @@ class Gated(FunctionMiddleware):
 def _report_for(tool_name: str, result: object) -> tuple[OperationResult, str]:
     """Middleware gets a tool's output only as JSON, in which an iterator or a future is its `repr`."""
     output = _decode(result)
+    # Agent Framework 1.26.0 accepts a generator as a tool, but never runs it.
     if isinstance(output, str) and output.startswith(("<generator object ", "<async_generator object ")):
         raise generator_error(tool_name)
 

@@ -493,7 +493,7 @@ class AsyncGate(_Gate, AsyncMethods):
                 attempts.succeeded()
                 return response
             except grpc.RpcError as error:
-                # Its traceback refers to the call, which would keep the socket open after `close`.
+                # Its traceback refers to the call, so grpcio 1.86.1 would keep the socket open after `close`.
                 delay = attempts.failed(error.with_traceback(None))
             await asyncio.sleep(delay)
 

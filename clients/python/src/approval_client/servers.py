@@ -35,7 +35,7 @@ CHANNEL_OPTIONS = [
     # Idle connections are pinged too, so that the next call does not hit a dead one.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
-    # Newer versions of gRPC use this timeout instead, which defaults to a minute.
+    # grpcio 1.86.1 ignores the option above and uses this timeout, which defaults to a minute.
     ("grpc.http2.ping_timeout_ms", 5_000),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),

@@ -224,6 +224,7 @@ def with_context(tool: Callable[..., Any], kind: type, package: str, current: Co
     `current`.
     """
     types = tool.__annotations__
+    # mcp 2.4.0 fills only a tool's first context parameter, so share the tool's own if it has one.
     own = next((name for name, declared in types.items() if is_declared((package, kind.__name__), declared)), None)
     name = own or "approval_context"
 

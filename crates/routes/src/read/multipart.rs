@@ -94,7 +94,7 @@ impl<'a> Part<'a> {
 
 /// A disposition's parameters have the syntax of a media type's (RFC 2183, section 2).
 fn parse_disposition(text: &str) -> Option<BTreeMap<String, String>> {
-    // Browsers send this for an empty file input, and `mime` rejects an empty value.
+    // Browsers send this for an empty file input, and `mime` 0.3.17 rejects an empty value.
     let text = text.strip_suffix("; filename=\"\"").unwrap_or(text);
     let known = ["filename", "filename*", "name"];
     parse_parameters(&format!("disposition/{text}"), &known).map(|(_, parameters)| parameters)

@@ -10,7 +10,7 @@ const ELLIPSIS: char = '…';
 
 /// Puts a string on one line and escapes invisible characters. URLs are defanged, as in
 /// `https[:]//evil[.]example`. So is `=?`, which starts an encoded word (RFC 2047): mail clients
-/// and ntfy would decode it after all our escaping.
+/// and ntfy 2.21.0 would decode it after all our escaping.
 ///
 /// Domain names and addresses stay as they are. A format whose readers would turn them into links
 /// needs [`escape_plain_text`] too.
