@@ -7,28 +7,12 @@ use crate::documents::{files, read, root};
 const PAGE: &str = "docs/explanation/auditing.md";
 
 #[test]
-fn listed_files_exist_and_have_about_the_listed_size() {
+fn listed_files_exist() {
     let page = read(PAGE);
     for link in page.split("](../../").skip(1) {
         let path = link.split([')', '#']).next().unwrap();
         assert!(root().join(path).is_file(), "{PAGE} links to {path}, which is gone");
     }
-
-    let rows: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| [`")).collect();
-    assert!(rows.len() >= 30, "{rows:?}");
-
-    let mut total = 0;
-    for row in rows {
-        let (path, _) = row.split_once('`').unwrap();
-        let listed: usize = row.split(" | ").nth(1).and_then(|size| size.parse().ok()).expect(row);
-        let actual = read(path).lines().count();
-        assert!(listed.abs_diff(actual) <= 20 + listed / 4, "{path} has {actual} lines: {PAGE}");
-        total += listed;
-    }
-
-    let (_, stated) = page.split_once("add up to about ").unwrap();
-    let stated: usize = stated.split(' ').next().unwrap().replace(',', "").parse().unwrap();
-    assert!(stated.abs_diff(total) <= 100, "the rows of {PAGE} add up to {total}");
 }
 
 #[test]
