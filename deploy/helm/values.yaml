@@ -49,7 +49,7 @@ evidence:
   secret: ""                          # evidence.key: the key from `approval-authority key new`; "" for no proofs
   claim: ""                           # a PersistentVolumeClaim that all servers can write to; required with a secret
 
-# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals, and stops every namespace. docs/guides/runbook.md has the steps.
+# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals, and stops every namespace. docs/guides/restore.md has the steps.
 newHistory: false
 # Set to true for one later upgrade, which ends the restore's stops instead of migrating.
 forceResume: false

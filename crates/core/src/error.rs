@@ -236,7 +236,7 @@ errors! {
     #[error("the database is unavailable; this attempt changed nothing")]
     StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
     /// A used approval may be open again, so every operation is refused.
-    #[error("the database has lost commits, or its restore is unfinished; an operator must stop all servers, run `approval-authority migrate --new-history`, and finish the runbook's steps under \"Restore\"")]
+    #[error("the database has lost commits, or its restore is unfinished; an operator must stop all servers, run `approval-authority migrate --new-history`, and finish the steps in docs/guides/restore.md")]
     NeedsNewHistory => Unavailable, "STORE_UNAVAILABLE";
     /// The database has no space left; nothing was decided.
     #[error("the database is out of disk space; this attempt changed nothing")]

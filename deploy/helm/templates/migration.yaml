@@ -23,7 +23,7 @@ spec:
         - name: migrate
           image: {{ include "approval-authority.image" . }}
           {{- if and .Values.newHistory .Values.forceResume }}
-          {{- fail "set newHistory and forceResume in separate upgrades, as docs/guides/runbook.md describes" }}
+          {{- fail "set newHistory and forceResume in separate upgrades, as docs/guides/restore.md describes" }}
           {{- else if .Values.forceResume }}
           args: [force-resume, --config, /dev/null, --restore, --reason, the restore is complete]
           {{- else }}

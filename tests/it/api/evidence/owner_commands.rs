@@ -1,5 +1,4 @@
-//! The owner's commands for stops and restores, as the runbook shows them. The log still
-//! verifies.
+//! The owner's commands for stops and restores, as the docs show them. The log still verifies.
 
 use std::process::Output;
 
@@ -21,8 +20,11 @@ use crate::{
     watch,
 };
 
+/// The heading of the steps in `docs/guides/restore.md`.
+const RESTORE: &str = "Restore step by step";
+
 impl SigningDeployment {
-    /// Runs the command that contains `words` in a section of the runbook. `edit` fills it in.
+    /// Runs the command that contains `words` in a section of the docs. `edit` fills it in.
     async fn run_runbook(
         &self,
         heading: &str,
@@ -42,9 +44,9 @@ impl SigningDeployment {
         shell.output().await.unwrap()
     }
 
-    /// Runs `migrate` with an option from the runbook. Returns its output.
+    /// Runs `migrate` with an option from the restore guide. Returns its output.
     async fn migrate(&self, option: &str) -> String {
-        let ran = self.run_runbook("Restore", option, str::to_owned).await;
+        let ran = self.run_runbook(RESTORE, option, str::to_owned).await;
         assert!(ran.status.success(), "{ran:?}");
         String::from_utf8(ran.stdout).unwrap()
     }
@@ -169,7 +171,7 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
         assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
         assert!(refused.message().contains("force-resume --restore"), "{refused:?}");
     }
-    let resumed = site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    let resumed = site.run_runbook(RESTORE, "force-resume --restore", str::to_owned).await;
     assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 3\n"), "{resumed:?}");
     eventually("calls are allowed again", async || {
         call_in("default", &backend, "unlisted").await.is_ok()
@@ -199,7 +201,7 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
     let backend = server.caller("backend").await;
     call_in("t99", &backend, "unlisted").await.unwrap_err();
 
-    let resumed = site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    let resumed = site.run_runbook(RESTORE, "force-resume --restore", str::to_owned).await;
     assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 510\n"), "{resumed:?}");
     let active = site.database.store().active_stops().await.unwrap();
     assert_eq!(Vec::from_iter(active.iter().map(|stop| stop.id.to_string())), [kept]);
@@ -221,8 +223,7 @@ async fn locked_log_keeps_only_its_own_namespace_stopped_after_a_restore() {
     let lock =
         "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace = 'acme' FOR UPDATE";
     session.batch_execute(lock).await.unwrap();
-    let resume =
-        async || site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    let resume = async || site.run_runbook(RESTORE, "force-resume --restore", str::to_owned).await;
     let partly = resume().await;
     assert_eq!(partly.status.code(), Some(1), "{partly:?}");
     assert!(String::from_utf8_lossy(&partly.stderr).contains("event log: acme;"), "{partly:?}");
@@ -260,7 +261,7 @@ async fn released_budgets_allow_operations_and_still_count_known_uses() {
     use_190(&server.caller("backend").await).await;
     server.stop().await;
     site.migrate("--new-history").await;
-    site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    site.run_runbook(RESTORE, "force-resume --restore", str::to_owned).await;
     let server = site.server_with(&policy).await;
     let backend = server.caller("backend").await;
     let outcome = async |amount| backend.ask(refund("w1", amount)).await.unwrap().outcome();

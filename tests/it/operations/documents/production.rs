@@ -1,4 +1,4 @@
-//! The guide for production and the runbook's restore, run with a real PostgreSQL.
+//! The guides for production and for a restore, run with a real PostgreSQL.
 
 use approval_store::postgres::{Cluster, Keep};
 use tokio::process::Command;
@@ -11,12 +11,12 @@ use crate::{
     program::Terminal,
 };
 
-/// The runbook's backup and restore, after the commands of the guide. An approval is consumed
+/// The documented backup and restore, after the commands of the guide. An approval is consumed
 /// between the two, and a new tenant makes its first request. The checkpoint file is configured as
 /// for systemd.
 fn restore(guide: &str) -> String {
     let backup = section("Backup");
-    let steps = section("Restore");
+    let steps = section("Restore step by step");
     let dump = backup.split('`').find(|code| code.starts_with("pg_dump")).unwrap();
     let restore = steps.split("```").find_map(|code| code.strip_prefix("sh")).unwrap();
     let restore = restore.replace("\n   ", "\n");
