@@ -17,7 +17,7 @@
 //! | `limits.streams`, `limits.streams_per_principal`, and their connections ([`limits`]) | subscribers that leave no room for decisions | `streams` |
 //! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/api/plain_http/mod.rs` |
 //! | 512 KiB, also decompressed, and 10 s for a request (`bodies`, `connect`) | requests that never end | `calls` |
-//! | a fifth of the process's memory (`memory`) | large requests and lists that nobody reads | `memory` |
+//! | a tenth of the process's memory, at most 1 GiB (`memory`) | large requests and lists that nobody reads | `memory` |
 //! | 60 s to read a response (`write_timeout`) | clients that stop reading | `answers` |
 //! | a deadline for each call (`deadline`) | work for disconnected clients | `calls` |
 //!
