@@ -68,6 +68,22 @@ async fn person_with_a_role_is_told_that_her_groups_could_not_be_read() {
     try_again(&mut browser, "Try again").await;
 }
 
+/// Her address is only in the userinfo, so the request could be her own.
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn person_whose_address_could_not_be_read_cannot_approve() {
+    let mut browser = Browser::new(PHONE).await;
+    let site = OidcInbox::with_policy(&alice_approves("default", "*")).await;
+
+    log_in_while_userinfo_fails(&site, &mut browser).await;
+
+    browser.see("you cannot approve until you sign in again").await;
+    let approvers = "SELECT count(*) FROM approval_authority.sessions WHERE may_approve";
+    assert_eq!(site.database.count(approvers).await, 0);
+    try_again(&mut browser, "Try again").await;
+    assert_eq!(site.database.count(approvers).await, 1);
+}
+
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn person_who_has_joined_a_group_can_sign_in_and_return_to_the_link() {

@@ -108,9 +108,12 @@ async fn begin_session(
         if !caller.is_ok_and(|caller| caller.has_any_role()) {
             return Err(login_problem(failure, pending.retry_path()));
         }
-        let text = format!(
-            "You are signed in, but you may not see or decide all of your requests: {failure}."
-        );
+        let effect = if identity.may_approve {
+            "you may not see or decide all of your requests"
+        } else {
+            "you cannot approve until you sign in again, and may not see all of your requests"
+        };
+        let text = format!("You are signed in, but {effect}: {failure}.");
         Some(Problem {
             alternative: Some(("Try again", pending.retry_path())),
             ..Problem::new(StatusCode::OK, "Your groups could not be read", text)

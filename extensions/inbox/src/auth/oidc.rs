@@ -258,7 +258,7 @@ impl OidcProvider {
         let mut userinfo_failure = None;
         let lacks_names = identity.missing_groups_reason.is_some()
             || !identity.may_approve
-            || identity.claimed_names.is_empty();
+            || !identity.claimed_names.has_address();
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
                 Ok(userinfo) => {
@@ -268,6 +268,9 @@ impl OidcProvider {
                 Err(failure) => {
                     tracing::warn!(%failure, "cannot read the userinfo of a login");
                     userinfo_failure = Some(failure);
+                    // Without their address, the person could approve their own request.
+                    identity.may_approve &=
+                        identity.alias.is_some() || identity.claimed_names.has_address();
                 }
             }
         }

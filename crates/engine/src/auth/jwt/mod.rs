@@ -224,9 +224,9 @@ impl Issuer {
         if !identity.may_approve {
             (identity.alias, identity.may_approve) = self.alias(userinfo);
         }
-        if identity.claimed_names.is_empty() {
-            identity.claimed_names = userinfo.claimed_names();
-        }
+        // The address must not lose its place to a name that the user can edit.
+        let names = userinfo.claimed_names();
+        identity.claimed_names = names.iter().chain(identity.claimed_names.iter()).collect();
         Ok(())
     }
 
