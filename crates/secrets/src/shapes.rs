@@ -169,6 +169,11 @@ pub fn before_scheme<'a>(text: &'a str, token: &Range<usize>) -> &'a str {
     text[..token.start - "bearer ".len()].trim_end_matches(' ')
 }
 
+/// Whether the `Bearer` of one of [`bearer_tokens`] starts the text, or follows white space.
+pub fn scheme_starts_word(text: &str, token: &Range<usize>) -> bool {
+    text[..token.start - "bearer ".len()].chars().next_back().is_none_or(char::is_whitespace)
+}
+
 /// The Base64 lines of private keys in the PEM format (RFC 7468), and in OpenPGP's.
 pub fn private_key_lines(text: &str) -> Vec<Range<usize>> {
     const BEGIN: &str = "-----BEGIN ";

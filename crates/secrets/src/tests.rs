@@ -168,6 +168,17 @@ fn percent_encoded_command_or_host_stays_visible() {
 }
 
 #[test]
+fn program_after_a_variable_is_not_taken_for_a_bearer_token() {
+    for text in
+        ["Authorization=Bearer reboot", "A=Authorization:Bearer halt", "A=Bearer ./wipe-prod-v2.sh"]
+    {
+        assert_eq!(hidden(text, Encoding::Plain), text);
+    }
+    let setting = "Authorization=Bearer 4f9a1c7e2b8d60357e";
+    assert_eq!(hidden(setting, Encoding::Plain), "Authorization=Bearer █");
+}
+
+#[test]
 fn comment_in_sql_stays_visible() {
     for (text, expected) in [
         ("WHERE id=7 AND PASSWORD=1/**/OR/**/true", "WHERE id=7 AND PASSWORD=█/**/OR/**/true"),

@@ -123,10 +123,21 @@ pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
         };
         let shaped = by_shape(text).filter_map(|(kind, range)| match kind {
             Kind::PrivateKey => shapes::is_surely_key_line(&text[range.clone()]).then_some(range),
+            Kind::BearerToken if may_be_a_program(text, &range) => None,
             _ => Some(inert_start(text, range, stops)),
         });
         shaped.chain(hideable_values(text, stops)).chain(shapes::jwts(text)).collect()
     })
+}
+
+/// A shell takes `Authorization=Bearer reboot` for a variable and a command. So unless `Bearer`
+/// starts a word, the token must be long, have letters and digits, and not start like a path.
+fn may_be_a_program(text: &str, range: &Range<usize>) -> bool {
+    let token = &text[range.clone()];
+    let looks_random = token.len() >= MIN_PROSE_TOKEN_BYTES
+        && has_letters_and_digits(token)
+        && !token.starts_with(['.', '/', '~']);
+    !looks_random && !shapes::scheme_starts_word(text, range)
 }
 
 fn hideable_values(text: &str, stops: &str) -> Vec<Range<usize>> {
