@@ -20,8 +20,8 @@ pub use self::{
         late_report_time, lifting, outcome_word, state, state_alone, state_with_expiry, state_word,
     },
     stops::{
-        MATCHES_NOBODY, MAX_COUNTED_APPROVALS, StopScope, UNREGISTERED_NOTE, past_stop_impact,
-        stop_impact, stop_warning, stopped_requester,
+        MATCHES_NOBODY, MAX_COUNTED_APPROVALS, NOT_CHECKED, StopScope, UNREGISTERED_NOTE,
+        past_stop_impact, stop_impact, stop_warning, stopped_requester,
     },
     time::{deadline, format_duration, time_left},
 };

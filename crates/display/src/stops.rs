@@ -16,6 +16,9 @@ pub const UNREGISTERED_NOTE: &str = "(not a registered id)";
 /// Replaces "stopped" in the headline of a stop that matches no known requester or workspace.
 pub const MATCHES_NOBODY: &str = "stop matches nobody so far";
 
+/// Replaces "stopped" in the headline of a stop that may match nobody, because the check failed.
+pub const NOT_CHECKED: &str = "stopped, but not checked against the known names";
+
 /// Displays as `everything in w1 for sam in the namespace acme`. Its fields are not escaped.
 #[derive(Clone, Copy, Debug)]
 pub struct StopScope<'a> {

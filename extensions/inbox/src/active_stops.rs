@@ -1,6 +1,7 @@
 //! Reads the stops that a person may see, for the banner and the stop's pages.
 
 use approval_api::{names::Namespace, proto};
+use approval_core::approval::stop_match::StopMatch;
 use approval_display::UNREGISTERED_NOTE;
 use approval_service::{
     extension::auth::{Caller, Rpc},
@@ -49,7 +50,7 @@ impl Inbox {
         namespace: &Namespace,
         stops: Vec<proto::Stop>,
     ) -> Vec<StopLine> {
-        let unmatched = self.service.unmatched_stops(caller, namespace, &stops).await;
+        let matches = self.service.match_stops(caller, namespace, &stops).await;
         let ids: Vec<&str> = stops.iter().map(|stop| stop.workspace_id.as_str()).collect();
         let names = self.service.workspace_names(caller, namespace, &ids).await;
         let scope = caller.scope_for(Rpc::ListWorkspaces, namespace);
@@ -72,9 +73,11 @@ impl Inbox {
                 // An unknown id stays whole, because it may have a typo.
                 Ok(_) | Err(_) => text::name(id),
             };
+            let matched = matches.get(&stop.id).copied();
             lines.push(StopLine {
                 target: stops::target(caller, namespace, &workspace, &stop.requester),
-                matches_nobody: unmatched.contains(&stop.id),
+                matches_nobody: matched.is_some_and(StopMatch::is_nobody),
+                is_unchecked: matched == Some(StopMatch::Unchecked),
                 stop,
             });
         }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use approval_api::{names::Namespace, proto};
+use approval_core::approval::stop_match::StopMatch;
 use approval_engine::auth::Caller;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -20,39 +21,39 @@ const MAX_AGE: Duration = Duration::from_secs(30);
 /// How long a failed check is not repeated, so that it doesn't delay every page.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// For each stop, whether it matches nobody, and when that answer expires.
+/// For each stop, whether it matches anybody, and when that answer expires.
 #[derive(Default)]
-pub(crate) struct MatchCache(Mutex<HashMap<Uuid, (bool, Instant)>>);
+pub(crate) struct MatchCache(Mutex<HashMap<Uuid, (StopMatch, Instant)>>);
 
 impl MatchCache {
-    fn get(&self, id: Uuid) -> Option<bool> {
-        let (matches_nobody, expiry) = *self.entries().get(&id)?;
-        if Instant::now() < expiry { Some(matches_nobody) } else { None }
+    fn get(&self, id: Uuid) -> Option<StopMatch> {
+        let (matched, expiry) = *self.entries().get(&id)?;
+        if Instant::now() < expiry { Some(matched) } else { None }
     }
 
-    fn insert(&self, id: Uuid, matches_nobody: bool, max_age: Duration) {
+    fn insert(&self, id: Uuid, matched: StopMatch, max_age: Duration) {
         let now = Instant::now();
         let mut entries = self.entries();
         entries.retain(|_, (_, expiry)| now < *expiry);
-        entries.insert(id, (matches_nobody, now + max_age));
+        entries.insert(id, (matched, now + max_age));
     }
 
-    fn entries(&self) -> MutexGuard<'_, HashMap<Uuid, (bool, Instant)>> {
+    fn entries(&self) -> MutexGuard<'_, HashMap<Uuid, (StopMatch, Instant)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ApprovalService {
-    /// The ids of the active stops among `visible` whose workspace or requester matches nobody. It
-    /// takes at most a second, and omits the stops that it cannot check in that time.
-    pub async fn unmatched_stops(
+    /// Whether each active stop of a name among `visible` matches anybody, by the stop's id. It
+    /// takes at most a second, and the stops that it cannot check in that time are `Unchecked`.
+    pub async fn match_stops(
         &self,
         caller: &Caller,
         namespace: &Namespace,
         visible: &[proto::Stop],
-    ) -> HashSet<String> {
-        let mut unmatched = HashSet::new();
-        let Ok(active) = self.stops.active().await else { return unmatched };
+    ) -> HashMap<String, StopMatch> {
+        let mut found = HashMap::new();
+        let Ok(active) = self.stops.active().await else { return found };
         let ids: HashSet<Uuid> = visible.iter().filter_map(|stop| stop.id.parse().ok()).collect();
         let store = self.store.of(caller);
         let deadline = Instant::now() + COUNT_TIMEOUT;
@@ -62,17 +63,15 @@ impl ApprovalService {
                 continue;
             }
 
-            let mut matches_nobody = self.stop_matches.get(stop.id);
-            if matches_nobody.is_none() && Instant::now() < deadline {
+            let mut matched = self.stop_matches.get(stop.id);
+            if matched.is_none() && Instant::now() < deadline {
                 let check = timeout_at(deadline, store.match_stop(stop, caller.policy().people()));
-                matches_nobody = log_failure(check.await).map(|matched| matched.is_nobody());
-                let max_age = if matches_nobody.is_some() { MAX_AGE } else { RETRY_DELAY };
-                self.stop_matches.insert(stop.id, matches_nobody == Some(true), max_age);
+                matched = log_failure(check.await);
+                let max_age = if matched.is_some() { MAX_AGE } else { RETRY_DELAY };
+                self.stop_matches.insert(stop.id, matched.unwrap_or(StopMatch::Unchecked), max_age);
             }
-            if matches_nobody == Some(true) {
-                unmatched.insert(stop.id.to_string());
-            }
+            found.insert(stop.id.to_string(), matched.unwrap_or(StopMatch::Unchecked));
         }
-        unmatched
+        found
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use approval_api::escape::quoted;
 use approval_client::proto::{ErrorReason, Stop as Stopped, StopRequest, StopResponse};
 use approval_display::{
-    self as display, MATCHES_NOBODY, StopScope,
+    self as display, MATCHES_NOBODY, NOT_CHECKED, StopScope,
     quorum::any_of,
     short_id,
     stop_input::{Intent, StopInput},
@@ -98,7 +98,7 @@ async fn report(
     let names = WorkspaceNames::search(authority, [&stop.workspace_id]).await;
     let headline = match stopped.matches_nobody {
         Some(true) => MATCHES_NOBODY,
-        None if has_name(stop) => "stopped, but not checked against the known names",
+        None if has_name(stop) => NOT_CHECKED,
         Some(false) | None => "stopped",
     };
     let headline = format!("{headline}: {}\n", names.stop_scope(stop));

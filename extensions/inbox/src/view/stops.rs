@@ -1,7 +1,7 @@
 //! Stops as the banner and the stop's pages name them.
 
 use approval_api::{escape::prose, names::Namespace, proto};
-use approval_display::{self as display, MATCHES_NOBODY};
+use approval_display::{self as display, MATCHES_NOBODY, NOT_CHECKED};
 use approval_service::extension::auth::Caller;
 
 use super::text::{self, Html};
@@ -25,11 +25,19 @@ pub(crate) struct StopLine {
     /// See [`target`].
     pub(crate) target: String,
     pub(crate) matches_nobody: bool,
+    /// Whether the check of its name has failed, so that it may match nobody.
+    pub(crate) is_unchecked: bool,
 }
 
 impl StopLine {
     pub(crate) fn headline(&self) -> Html {
-        let word = if self.matches_nobody { MATCHES_NOBODY } else { "stopped" };
+        let word = if self.matches_nobody {
+            MATCHES_NOBODY
+        } else if self.is_unchecked {
+            NOT_CHECKED
+        } else {
+            "stopped"
+        };
         text::sentence(&format!("{}: {}", display::capitalised(word), self.target))
     }
 

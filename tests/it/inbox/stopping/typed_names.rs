@@ -1,6 +1,6 @@
 //! Names as people type and paste them. The page and the terminal get the same inputs.
 
-use reqwest::StatusCode;
+use reqwest::{StatusCode, header::RETRY_AFTER};
 use tonic::Code;
 
 use super::{SAM, active_stops, heading, start, submit, text_of};
@@ -187,6 +187,20 @@ async fn result_says_in_its_headline_that_the_name_was_not_checked() {
 }
 
 #[tokio::test]
+async fn banner_says_that_the_name_was_not_checked() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+    site.process.caller("alice").await.stop("", "Everyone").await.unwrap();
+    site.database.execute("ALTER TABLE approval_authority.budget_uses RENAME TO hidden").await;
+
+    // The second page gets the cached failure.
+    for _ in 0..2 {
+        let text = text_of(&olga.read("/stops").await);
+        check(&text, &["Stopped, but not checked", "Everyone", "Show this stop"], &["Stopped:"]);
+    }
+}
+
+#[tokio::test]
 async fn blank_name_stops_nothing() {
     let site = start_with_users().await;
     let olga = Reader::new(&site, "olga", &["on-call"]).await;
@@ -252,4 +266,21 @@ async fn chat_says_in_its_headline_that_nobody_matched_and_suggests_nothing() {
 
     fixture.alice.stop("", SAM).await.unwrap();
     check(&chat.next().await.json().to_string(), &["Stopped: "], &["matches nobody"]);
+}
+
+#[tokio::test]
+async fn chat_says_in_its_headline_that_the_name_was_not_checked() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}", chat.address), "");
+    let fixture = endpoint.start().await;
+    chat.answers(StatusCode::TOO_MANY_REQUESTS, Some((RETRY_AFTER, "0")));
+    fixture.alice.stop("", "Everyone").await.unwrap();
+
+    // Each attempt repeats the check, but the next one may have started before this change.
+    fixture.database.execute("ALTER TABLE approval_authority.budget_uses RENAME TO hidden").await;
+    chat.received();
+    chat.next().await;
+
+    let message = chat.next().await.json().to_string();
+    check(&message, &["Stopped, but not checked", "Everyone"], &["Stopped:"]);
 }

@@ -91,7 +91,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
 
         let has_name = !first.workspace_id.is_empty() || !first.requester.is_empty();
         if may_stop && has_name && impact.matched == StopMatch::Unchecked {
-            format!("Stopped, but not checked against the known names: {}", targets(&stopped))
+            format!("{}: {}", display::capitalised(display::NOT_CHECKED), targets(&stopped))
         } else {
             format!("Stopped: {}", targets(&stopped))
         }

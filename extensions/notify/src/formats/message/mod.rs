@@ -5,7 +5,7 @@ use approval_api::{
     names::{Alias, Namespace},
     selector::Selector,
 };
-use approval_core::approval::stop::StopEvent;
+use approval_core::approval::{stop::StopEvent, stop_match::StopMatch};
 use approval_display::{self as display, groups};
 use approval_service::{
     extension::logins::PasskeyRecord,
@@ -103,7 +103,8 @@ fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec
 pub(crate) struct StopFindings {
     /// Whether its workspace is missing from the tree.
     pub(crate) is_unregistered: bool,
-    pub(crate) matches_nobody: bool,
+    /// `None` if it has no name to check.
+    pub(crate) matched: Option<StopMatch>,
 }
 
 impl Message {
@@ -216,8 +217,13 @@ impl Message {
         let (word, fixed_subject) = if event.resumes {
             // Another stop may still cover the same operations.
             ("One stop ended".to_owned(), "One stop ended")
-        } else if findings.matches_nobody {
+        } else if findings.matched.is_some_and(StopMatch::is_nobody) {
             (display::capitalised(display::MATCHES_NOBODY), "A stop matches nobody so far")
+        } else if findings.matched == Some(StopMatch::Unchecked) {
+            (
+                display::capitalised(display::NOT_CHECKED),
+                "A stop was not checked against the known names",
+            )
         } else {
             ("Stopped".to_owned(), "Operations are stopped")
         };

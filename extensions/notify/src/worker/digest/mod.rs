@@ -323,10 +323,10 @@ impl EndpointWorker {
         let event = event.redacted(&logged.path, self.endpoint.roots());
         let is_unregistered =
             self.store.is_unregistered(&source.namespace, &event.workspace_id).await?;
-        let matches_nobody = self.matches_nobody(&event, &namespaces).await;
+        let matched = self.match_stop(&event, &namespaces).await;
         let message = Message::of_stop(
             &event,
-            StopFindings { is_unregistered, matches_nobody },
+            StopFindings { is_unregistered, matched },
             &namespaces,
             &self.endpoint.namespaces,
             self.public_url.as_ref(),
@@ -340,17 +340,20 @@ impl EndpointWorker {
         Ok(sent)
     }
 
-    /// Whether a new stop of a name in one namespace matches nobody. `false` if the check fails or
-    /// takes long, because the message is urgent.
-    async fn matches_nobody(&self, event: &StopEvent, namespaces: &[Namespace]) -> bool {
-        let [namespace] = namespaces else { return false };
+    /// Whether a new stop of a name matches anybody. `None` for any other event. The message is
+    /// urgent, so it waits neither for a slow check nor for one in each of several namespaces.
+    async fn match_stop(&self, event: &StopEvent, namespaces: &[Namespace]) -> Option<StopMatch> {
         if event.resumes || event.requester.is_none() && is_everywhere(&event.workspace_id) {
-            return false;
+            return None;
         }
+        let [namespace] = namespaces else { return Some(StopMatch::Unchecked) };
 
         let policy = self.policy.get();
         let check = self.store.match_stop(namespace, event.stop_id, policy.people());
-        matches!(timeout(STOP_MATCH_TIMEOUT, check).await, Ok(Ok(StopMatch::Nobody(_))))
+        match timeout(STOP_MATCH_TIMEOUT, check).await {
+            Ok(Ok(matched)) => Some(matched),
+            Ok(Err(_)) | Err(_) => Some(StopMatch::Unchecked),
+        }
     }
 
     /// Sends the digest, with the follow-ups that are due. The inner error is the delay before the
