@@ -8,6 +8,9 @@
 //! - A follow-up never comes after the message about a later request, or a chat's last word could
 //!   be "Approved" for an operation that is waiting again. So that message takes the due follow-ups
 //!   along, and a follow-up that is on its way is abandoned.
+//!
+//! A request's own message from the Slack app cannot take follow-ups along. The second rule wins
+//! there, so the request waits for one message with the due follow-ups.
 
 use std::time::Duration;
 

@@ -108,6 +108,10 @@ impl Digest {
         self.items.values().map(|item| &item.section)
     }
 
+    fn shown(&self) -> Vec<Shown> {
+        self.items.values().map(|item| item.shown.clone()).collect()
+    }
+
     fn activity(&self, backoff: &Backoff) -> Activity {
         if !self.stops.is_empty() || !self.items.is_empty() && backoff.failures > 0 {
             Activity::Sending
@@ -367,7 +371,7 @@ impl EndpointWorker {
         digest: &mut Digest,
     ) -> Result<Result<(), Duration>, Error> {
         signals.begin_announcing();
-        let shown: Vec<Shown> = digest.items.values().map(|item| item.shown.clone()).collect();
+        let shown = digest.shown();
         let due = self.follow_ups_for(lease, channel, &shown).await;
         let sections = digest.sections().cloned().collect();
         let mut message = blocking::run(|| {

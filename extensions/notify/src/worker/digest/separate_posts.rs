@@ -16,11 +16,15 @@ use super::{
 };
 use crate::{
     delivery::Backoff,
+    endpoint::Channel,
     formats::{
         message::Message,
         slack_app::{Addressee, Place, SlackApp},
     },
-    worker::{EndpointWorker, corrections::Signals},
+    worker::{
+        EndpointWorker, blocking,
+        corrections::{Due, Signals},
+    },
 };
 
 /// What the app will post about an item.
@@ -62,8 +66,9 @@ impl Limits {
 }
 
 impl EndpointWorker {
-    /// Posts at most one message, so that a stop never waits for more. Returns `None` if the rest
-    /// belongs in a digest. The inner error is the delay before the next attempt.
+    /// Posts at most one item and the due follow-ups, so that a stop never waits for more. Returns
+    /// `None` if the rest belongs in a digest. The inner error is the delay before the next
+    /// attempt.
     pub(super) async fn post_separately(
         &self,
         lease: &EndpointLease,
@@ -90,6 +95,9 @@ impl EndpointWorker {
                 }
             }
             Some(Plan::Channel) | None => {
+                if let Err(delay) = self.post_follow_ups(lease, app, backoff, digest).await? {
+                    return Ok(Some(Err(delay)));
+                }
                 let sent = self.post_own(lease, app, backoff, item, None).await?;
                 if sent.is_ok() {
                     limits.requests.spend(Instant::now());
@@ -196,6 +204,30 @@ impl EndpointWorker {
             }
             Err(failure) => Err(self.record_failure(backoff, &failure)),
         }
+    }
+
+    /// Posts the due follow-ups without waiting for their interval. A request's own message cannot
+    /// take them along, because its first update would remove them.
+    async fn post_follow_ups(
+        &self,
+        lease: &EndpointLease,
+        app: &SlackApp,
+        backoff: &mut Backoff,
+        digest: &Digest,
+    ) -> Result<Result<(), Duration>, Error> {
+        let channel = Channel::SlackApp(app.clone());
+        let Due { follow_ups, settled } =
+            self.follow_ups_for(lease, &channel, &digest.shown()).await;
+        if follow_ups.is_empty() {
+            return Ok(Ok(()));
+        }
+
+        let message = blocking::run(|| Message::of_follow_ups(follow_ups));
+        if let Err(delay) = self.send_message(backoff, &channel, &message).await {
+            return Ok(Err(delay));
+        }
+        self.store.record_shown(lease, &settled).await?;
+        Ok(Ok(()))
     }
 
     /// Posts a request's own message: to `user`, or else to the channel.

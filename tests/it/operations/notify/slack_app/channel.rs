@@ -141,6 +141,29 @@ async fn burst_becomes_five_messages_and_a_digest_with_follow_ups() {
 }
 
 #[tokio::test]
+async fn due_follow_up_comes_before_a_later_requests_own_message() {
+    let (mut team, slack) = start(SHORT_DELAYS).await;
+    for number in 1..=5 {
+        team.announce(&format!("w{number}")).await;
+    }
+    let in_digest = team.announce("again").await;
+
+    // The next server may post five more requests separately.
+    team.drain().await;
+    team.alice.approve(&in_digest).await;
+    team.backend.require_approved(request("again", "delete_workspace")).await;
+    team.backend.require_pending_id("again", "delete_workspace").await;
+    team.start().await;
+
+    let expected = [
+        "Approval requested: Delete workspace again",
+        "Approved and used: Delete workspace again",
+        "Approval needed: Delete workspace again",
+    ];
+    assert_eq!(headings(&team, &slack, CHANNEL).await[5..], expected);
+}
+
+#[tokio::test]
 async fn stop_is_announced_before_a_burst() {
     let (mut team, slack) = start(SHORT_DELAYS).await;
     burst(&mut team).await;
