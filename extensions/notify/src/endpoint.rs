@@ -260,6 +260,16 @@ impl Channel {
         !matches!(self, Self::Email(_))
     }
 
+    /// Whether people would get the message without its follow-ups.
+    pub(super) fn omits_follow_ups(&self, message: &Message) -> bool {
+        match self {
+            Self::Slack(_) | Self::SlackApp(_) => slack::omits_follow_ups(message),
+            Self::Teams(_) => teams::omits_follow_ups(message),
+            // Their messages have none.
+            Self::Ntfy(_) | Self::Email(_) => false,
+        }
+    }
+
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         match self {
             Self::Slack(channel) => slack::send(channel, message).await,

@@ -55,6 +55,11 @@ pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(),
     delivery::send(channel.post(body(message).to_string().into())).await
 }
 
+/// Whether the block or the text has no room for the follow-ups. People read only one of the two.
+pub(crate) fn omits_follow_ups(message: &Message) -> bool {
+    message.omits_follow_ups(&STYLE) || message.omits_follow_ups(&MARKDOWN_STYLE)
+}
+
 /// Slack shows the block and uses the text for the notification. Mattermost shows the text.
 fn body(message: &Message) -> serde_json::Value {
     json!({

@@ -35,6 +35,10 @@ pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(),
     delivery::send(channel.post(body(message).to_string().into())).await
 }
 
+pub(crate) fn omits_follow_ups(message: &Message) -> bool {
+    message.omits_follow_ups(&STYLE)
+}
+
 fn body(message: &Message) -> Value {
     let mut style = json!({"weight": "Bolder"});
     if message.is_severe {

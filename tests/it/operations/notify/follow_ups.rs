@@ -12,6 +12,7 @@ use crate::{
     announcements::Announcer,
     edit::Edit,
     notify::{Endpoint, SHORT_DELAYS},
+    requests::{delete_workspace, for_person, with_reason},
     server::policy_text,
     snapshot::assert_snapshot,
 };
@@ -156,6 +157,33 @@ async fn follow_ups_that_do_not_fit_are_counted_by_their_outcome() {
     let [text] = &messages(&team, &mut chat).await[..] else { panic!("expected one message") };
     let omitted = 10 - text.matches("Denied: ").count();
     assert!(text.ends_with(&format!("and {omitted} more: {omitted} denied")), "{text}");
+}
+
+#[tokio::test]
+async fn follow_ups_stay_due_if_a_digest_has_no_room_for_them() {
+    let (mut team, mut chat, _endpoint) = start("slack").await;
+    let padding = "x".repeat(40);
+    let workspaces: Vec<String> = (0..12).map(|number| format!("w{number}-{padding}")).collect();
+    let ids = join_all(workspaces.iter().map(|name| team.announce(name))).await;
+    chat.received();
+
+    team.drain().await;
+    join_all(ids.iter().map(|id| team.alice.deny(id))).await;
+    // One group with outliers, a long reason and a long link, which has the person's name.
+    let reason = format!("{padding} {padding}\n").repeat(11) + &padding + "\n...";
+    for number in 0..9 {
+        let prefix = if number < 5 { "preview" } else { "live" };
+        let call = delete_workspace(&format!("{prefix}-{number}-{padding}"));
+        team.backend
+            .require_pending(for_person(&"删".repeat(85), with_reason(&reason, call)))
+            .await;
+    }
+    team.start().await;
+
+    let texts = messages(&team, &mut chat).await;
+    let [digest, follow_ups] = &texts[..] else { panic!("expected two messages: {texts:#?}") };
+    assert!(digest.contains("Unlike the rest") && !digest.contains("Denied"), "{digest}");
+    assert!(follow_ups.starts_with("`12 approvals have changed`"), "{follow_ups}");
 }
 
 #[tokio::test]

@@ -256,17 +256,26 @@ impl Message {
     /// The text below the subject. It has as many approvals as fit, then the number of the others
     /// and a link to all, and then the follow-ups.
     pub(crate) fn text(&self, style: &Style) -> String {
-        let follow_ups = vec![("Earlier requests", self.follow_ups.clone())];
-        let texts = TRUNCATION_LIMITS.iter().map(|&max_bytes| {
+        // A request matters more than the follow-ups.
+        let alone = || self.fitting_text(style, "");
+        self.fitting_text(style, &self.follow_ups).or_else(alone).unwrap_or_default()
+    }
+
+    /// Whether [`Self::text`] leaves out the follow-ups, because they don't fit.
+    pub(crate) fn omits_follow_ups(&self, style: &Style) -> bool {
+        !self.follow_ups.is_empty() && self.fitting_text(style, &self.follow_ups).is_none()
+    }
+
+    /// The least truncated text that the receiver accepts, if there is one.
+    fn fitting_text(&self, style: &Style, follow_ups: &str) -> Option<String> {
+        let follow_ups = vec![("Earlier requests", follow_ups.to_owned())];
+        let mut texts = TRUNCATION_LIMITS.iter().map(|&max_bytes| {
             let lines = detail_lines(&follow_ups, style, max_bytes.min(MAX_FOLLOW_UP_BYTES));
             let end =
                 if lines.is_empty() { String::new() } else { format!("\n\n{}", lines.join("\n")) };
             self.truncated_text(style, max_bytes, &end)
         });
-        // A request matters more than the follow-ups.
-        let alone =
-            TRUNCATION_LIMITS.iter().map(|&max_bytes| self.truncated_text(style, max_bytes, ""));
-        texts.chain(alone).find(|text| (style.is_within_limit)(text)).unwrap_or_default()
+        texts.find(|text| (style.is_within_limit)(text))
     }
 
     fn truncated_text(&self, style: &Style, max_bytes: usize, end: &str) -> String {

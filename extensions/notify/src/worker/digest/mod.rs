@@ -393,7 +393,8 @@ impl EndpointWorker {
             Ok(accepted) => accepted,
             Err(delay) => return Ok(Err(delay)),
         };
-        if accepted == Accepted::Complete {
+        // Follow-ups that the message lacked stay due.
+        if accepted == Accepted::Complete && !channel.omits_follow_ups(&message) {
             self.store.record_shown(lease, &due.settled).await?;
         }
         if matches!(channel, Channel::SlackApp(_)) {
