@@ -33,6 +33,8 @@ pub enum NotRoutine {
     Flagged,
     /// The page flags it within its group.
     Unusual,
+    /// Its group could not be read completely, so it may be unusual.
+    NotCompared,
     /// Plain text cannot mark the changes.
     Diff,
     /// A command can hold a secret under any name, so it must not leave the service.
@@ -53,6 +55,7 @@ impl NotRoutine {
             Self::HighSeverity => "it has high severity",
             Self::Flagged => "it has a warning or a flag",
             Self::Unusual => "it is unlike the requester's other requests",
+            Self::NotCompared => "there are too many pending requests to compare it with",
             Self::Diff => "it has a diff",
             Self::ShellCommand => "it runs a shell command",
             Self::Query => "its URL has a query",

@@ -9,7 +9,6 @@ use approval_api::{
 };
 use approval_core::{approval::Decision, error::Error};
 use approval_display::{notices::no_longer_gated, suggested_command};
-use approval_layout::routine::NotRoutine;
 use approval_policy::Unlisted;
 use approval_service::{
     extension::{
@@ -257,8 +256,10 @@ impl Dialogs {
         let reader = self.service.detailed_reader(caller, &request).await?;
         let review = Review::new(&request, &reader);
 
-        if review.parameters.is_ok() && group::is_unusual(&self.service, caller, &request).await? {
-            return Ok(review.not_routine(NotRoutine::Unusual));
+        if review.parameters.is_ok()
+            && let Some(why) = group::obstacle(&self.service, caller, &request).await?
+        {
+            return Ok(review.not_routine(why));
         }
         Ok(review)
     }

@@ -91,6 +91,44 @@ async fn request_that_is_unlike_the_rest_needs_the_page() {
 }
 
 #[tokio::test]
+async fn newer_requests_of_another_group_do_not_hide_an_outlier() {
+    let site = Site::new().await;
+    let production = site.request(delete_workspace("payments-prod")).await;
+    let mut previews = Vec::new();
+    for number in 1..=5 {
+        previews.push(site.request(delete_workspace(&format!("preview-{number}"))).await);
+    }
+    for number in 0..250 {
+        site.request(for_person("sam", delete_workspace(&format!("w{number}")))).await;
+    }
+
+    let dialog = site.review(ALICE, &production).await;
+
+    assert_says(&dialog, "it is unlike the requester's other requests");
+    assert_eq!(dialog.controls(), DENY_CONTROLS);
+    assert_eq!(site.review(ALICE, &previews[0]).await.controls(), ALL_CONTROLS);
+}
+
+#[tokio::test]
+async fn request_whose_group_is_too_large_to_read_needs_the_page() {
+    let site = Site::new().await;
+    let crowded = site.request(delete_workspace("payments-prod")).await;
+    let alone = site.request(for_person("sam", delete_workspace("preview-1"))).await;
+    // More than four pages of 1 MiB.
+    let context = json!({"note": "x".repeat(60_000)});
+    for number in 0..72 {
+        site.request(request_with(&format!("w{number}"), "delete_workspace", context.clone()))
+            .await;
+    }
+
+    let dialog = site.review(ALICE, &crowded).await;
+
+    assert_says(&dialog, "too many pending requests to compare");
+    assert_eq!(dialog.controls(), DENY_CONTROLS);
+    assert_eq!(site.review(ALICE, &alone).await.controls(), ALL_CONTROLS);
+}
+
+#[tokio::test]
 #[ignore = "needs Python"]
 async fn slacks_sdk_accepts_every_kind_of_dialog() {
     let site = Site::new().await;
