@@ -177,6 +177,23 @@ async fn list_counts_further_flags_and_pages_that_approve_explain_them() {
 }
 
 #[tokio::test]
+async fn review_flags_a_request_that_is_unlike_the_rest_of_its_group() {
+    let site = OidcInbox::new().await;
+    let mut ids = Vec::new();
+    for workspace in ["customers-prod", "preview-1", "preview-2", "preview-3"] {
+        ids.push(site.request(workspace, "delete_workspace").await);
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+
+    // The two selected requests alone are too few to have an outlier.
+    let page = alice.read(&review_of(&ids[..2])).await;
+
+    check(&page, &["Unlike the rest", "customers-prod", "differs from the pattern"], &[]);
+    assert_eq!(page.matches("Unlike the rest").count(), 1);
+    check(&alice.read(&review_of(&ids[1..])).await, &["Review 3 requests"], &["Unlike the rest"]);
+}
+
+#[tokio::test]
 async fn approver_is_not_listed_again_under_another_principal() {
     let policy = "[actions.migrate]
         approvals_required = 2

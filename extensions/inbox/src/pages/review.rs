@@ -26,6 +26,7 @@ use crate::{
         },
         controls::{buttons::Buttons, decision::DecisionControls, draft::Draft},
         layout::{Layout, Problem, redirect},
+        list::queue::Queue,
         request::details::{FullRequest, OperationDetails},
         text,
     },
@@ -43,6 +44,8 @@ struct ReviewPage {
     open: Vec<(Entry, OperationDetails)>,
     /// The others, each with the reason why the decision excludes it.
     left_out: Vec<(Entry, String)>,
+    /// For the flag "Unlike the rest". Empty in a refresh, which keeps the first page's flags.
+    queue: Queue,
     /// How many requests follow the first that does not fit, and the link to their page.
     rest: Option<(usize, String)>,
     /// Whether the person must log in again first.
@@ -133,10 +136,12 @@ pub(super) async fn render_page(
     let notices: Vec<_> = requests.iter().flat_map(|one| one.card.summary.notices()).collect();
     let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
     let rejected = rejected.map_err(|error| user.problem(&error))?;
+    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
 
     let mut page = ReviewPage {
         layout: user.layout("", ""),
         notice,
+        queue,
         login: login_again_path(&this),
         changes: link("/changes", namespace, &[]),
         refresh_url: this,
@@ -149,6 +154,12 @@ pub(super) async fn render_page(
 }
 
 impl ReviewPage {
+    /// The requests in the form that are unlike the rest of their groups.
+    fn unusual(&self) -> Vec<&Entry> {
+        let entries = self.open.iter().map(|(entry, _)| entry);
+        entries.filter(|entry| self.queue.is_unusual(&entry.card.id)).collect()
+    }
+
     /// Lays out requests until the page is full.
     fn add_requests(
         &mut self,
