@@ -19,6 +19,21 @@ pub enum SealError {
     Serialization,
 }
 
+/// Seeds the generator of the salts, so that the first [`Seal::all`] doesn't do that under a log's
+/// lock. It takes about 50 ms in a build that ignores `.cargo/config.toml`, as
+/// `cargo install --git` does.
+///
+/// # Errors
+///
+/// If the system has no randomness.
+pub fn seed_generator() -> Result<(), SealError> {
+    fill_random(&mut [0])
+}
+
+fn fill_random(bytes: &mut [u8]) -> Result<(), SealError> {
+    aws_lc_rs::rand::fill(bytes).map_err(|_| SealError::NoRandomness)
+}
+
 /// What is stored with a new event.
 #[derive(Clone, Copy, Debug)]
 pub struct Seal {
@@ -39,7 +54,7 @@ impl Seal {
         batch_id: Uuid,
     ) -> Result<Vec<Self>, SealError> {
         let mut salts = vec![[0; 32]; entries.len()];
-        aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| SealError::NoRandomness)?;
+        fill_random(salts.as_flattened_mut())?;
 
         let seals: Option<Vec<Self>> =
             entries.zip(salts).map(|(entry, salt)| Self::of(entry, batch_id, salt)).collect();

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow};
+use approval_evidence::seal;
 use approval_ext_authz::Proxy;
 use approval_inbox as inbox;
 use approval_inbox::{
@@ -155,6 +156,8 @@ pub(super) async fn serve(
     on_listening: impl AsyncFnOnce(SocketAddr) -> Result<()>,
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
+    seal::seed_generator()?;
+
     let mut stop = pin!(stop);
     let readiness = Readiness::default();
     let (reloads, reload_requests) = mpsc::channel(1);
