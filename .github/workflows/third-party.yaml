@@ -3,6 +3,8 @@ name: third-party
 on:
   pull_request:
     paths:
+      - .cargo/config.toml
+      - Cargo.toml
       - clients/**
       - crates/display/src/export.rs
       - crates/engine/src/auth/jwks/**
@@ -19,6 +21,7 @@ on:
       - extensions/inbox/src/pages/export/**
       - extensions/inbox/templates/**
       - extensions/notify/**
+      - server/Cargo.toml
       - src/transport/**
       - tests/it/api/credentials/jwt/**
       - tests/it/api/platform/**
@@ -43,6 +46,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
+          fetch-depth: 0              # the weekly tests build commits from this repository
           persist-credentials: false
       - uses: ./.github/actions/setup
       - run: make test-weekly

@@ -34,6 +34,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
+          fetch-depth: 0              # the weekly tests build commits from this repository
           persist-credentials: false
       - uses: ./.github/actions/setup
       - run: ${{ matrix.command }}

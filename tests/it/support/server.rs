@@ -373,7 +373,8 @@ impl Process {
         Self::run(dir, program()).await
     }
 
-    async fn run(dir: TempDir, mut command: Command) -> Self {
+    /// Like [`Self::of`], with another `approval-authority` or another environment.
+    pub async fn run(dir: TempDir, mut command: Command) -> Self {
         let config = dir.path().join("approval-authority.toml");
         command.env("RUST_LOG", "approval=info").stderr(Stdio::piped());
         command.arg("serve").arg("--config").arg(config);

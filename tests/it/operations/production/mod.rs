@@ -3,6 +3,7 @@
 
 mod deployment;
 mod failover;
+mod from_git;
 mod frozen_sessions;
 mod full_notification_queue;
 mod helm_chart;

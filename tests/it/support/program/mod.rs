@@ -11,11 +11,13 @@ use crate::server::program;
 
 mod dev;
 mod person;
+mod programs;
 mod terminal;
 
 pub use self::{
     dev::Dev,
     person::{Person, Token},
+    programs::Programs,
     terminal::Terminal,
 };
 
