@@ -21,7 +21,10 @@ on:
       - extensions/inbox/src/pages/export/**
       - extensions/inbox/templates/**
       - extensions/notify/**
+      - migrations/**
+      - scripts/tool
       - server/Cargo.toml
+      - server/src/commands/**
       - src/transport/**
       - tests/it/api/credentials/jwt/**
       - tests/it/api/platform/**

@@ -58,7 +58,7 @@ async fn serve(dir: &Path) -> (Child, SocketAddr) {
     start(command).await
 }
 
-async fn caller(dir: &Path, address: SocketAddr, subject: &str) -> Caller {
+pub async fn caller(dir: &Path, address: SocketAddr, subject: &str) -> Caller {
     let token = fs::read_to_string(dir.join(format!("{subject}.token"))).unwrap();
     Caller::with_token(address, token.trim()).await
 }

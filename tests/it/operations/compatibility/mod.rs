@@ -5,6 +5,7 @@
 
 mod directories;
 mod fixture;
+mod real_upgrade;
 mod releases;
 
 use std::{fs, process::Stdio, time::Duration};
