@@ -74,3 +74,60 @@ mod tests {
         assert_eq!(decode_pem(commented.as_bytes()), commented);
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::decode;
+
+    /// Byte order marks, characters in each encoding, and halves of characters.
+    const PIECES: &[&[u8]] = &[
+        b"\xef\xbb\xbf",
+        b"\xff\xfe",
+        b"\xfe\xff",
+        b"a",
+        b"a\0",
+        b"\0a",
+        b"\xc3\xab",
+        b"\xc3",
+        b"\x3d\xd8",
+        b"\x00\xde",
+        b"\xd8\x3d",
+        b"\xde\x00",
+    ];
+
+    /// Decodes with the standard library alone.
+    fn reference(bytes: &[u8]) -> Option<String> {
+        let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+            let (pairs, rest) = bytes.as_chunks::<2>();
+            let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+            String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+        };
+        match bytes {
+            [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+            [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+            [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn text_is_the_same_in_every_encoding(characters in vec(any::<char>(), 0..20)) {
+            let text: String = characters.into_iter().collect();
+            let marked = format!("\u{feff}{text}");
+            let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+
+            for bytes in [marked.into_bytes(), little, big] {
+                prop_assert_eq!(decode(&bytes).unwrap(), text.as_str());
+            }
+        }
+
+        #[test]
+        fn malformed_bytes_are_refused_and_never_replaced(pieces in vec(select(PIECES), 0..6)) {
+            let bytes = pieces.concat();
+            prop_assert_eq!(decode(&bytes).ok().map(String::from), reference(&bytes));
+        }
+    }
+}

@@ -84,3 +84,54 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::run;
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::certificates;
+
+    /// Base64, and its bytes.
+    const BODIES: &[(&str, [u8; 3])] =
+        &[("AQID", [1, 2, 3]), ("BAUG", [4, 5, 6]), ("Bw\ngJ", [7, 8, 9])];
+
+    /// A file with one section, as some editor has saved it, and its certificate if it has one.
+    fn file() -> impl Strategy<Value = (String, Option<Vec<u8>>)> {
+        let start = select(vec!["", "\u{feff}", "\n", "Zoë's CA\n", "\u{feff}# a comment\n"]);
+        let label = select(vec!["CERTIFICATE", "PRIVATE KEY"]);
+        let end = select(vec!["", "\n", "\n\n"]);
+        let line_break = select(vec!["\n", "\r\n"]);
+
+        (start, label, select(BODIES), end, line_break).prop_map(
+            |(start, label, (body, der), end, line_break)| {
+                let section = format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----");
+                let text = format!("{start}{section}{end}").replace('\n', line_break);
+                (text, (label == "CERTIFICATE").then(|| der.to_vec()))
+            },
+        )
+    }
+
+    #[test]
+    fn joined_files_keep_exactly_their_certificates() {
+        let cases = (vec(file(), 0..5), any::<bool>());
+        run("PEM bundles", &["read", "refused"], cases, |(files, is_utf16)| {
+            let text: String = files.iter().map(|(text, _)| text.as_str()).collect();
+            let expected: Vec<Vec<u8>> = files.into_iter().filter_map(|(_, der)| der).collect();
+            let bundle: Vec<u8> = if is_utf16 {
+                format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+            } else {
+                text.into_bytes()
+            };
+
+            let Ok(read) = certificates(&bundle) else {
+                prop_assert!(expected.is_empty());
+                return Ok("refused");
+            };
+            let read: Vec<Vec<u8>> = read.iter().map(|der| der.to_vec()).collect();
+            prop_assert!(!read.is_empty());
+            prop_assert_eq!(read, expected);
+            Ok("read")
+        });
+    }
+}

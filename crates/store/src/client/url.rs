@@ -322,3 +322,59 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::run;
+    use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::Url;
+
+    /// A recognisable word, and the characters that end or escape a part of a URL or of a list.
+    fn password() -> impl Strategy<Value = String> {
+        let piece = prop_oneof![Just("s3cret".to_owned()), r"[@/:?&=,%#\[\] '\\4é]"];
+        vec(piece, 1..8).prop_map(|pieces| pieces.concat())
+    }
+
+    #[test]
+    fn password_that_is_not_encoded_is_refused_or_stays_a_password() {
+        run("raw passwords", &["accepted", "refused"], password(), |password| {
+            let url = match Url::parse("url", &format!("postgres://u:{password}@h/d"), None) {
+                Ok(url) => url,
+                Err(error) => {
+                    let message = format!("{error:?}");
+                    prop_assert!(!message.contains("s3cret"), "{message}");
+                    return Ok("refused");
+                }
+            };
+
+            let decoded: Vec<u8> = percent_decode_str(&password).collect();
+            prop_assert_eq!(url.config.get_password(), Some(decoded.as_slice()));
+            let expected = "host='h' port='5432' dbname='d' user='s' password='p'";
+            prop_assert_eq!(url.for_login("s", "p"), expected);
+            Ok("accepted")
+        });
+    }
+
+    #[test]
+    fn encoded_password_is_kept_and_sets_no_option() {
+        let option = select(vec!["", " sslmode=disable", "?sslrootcert=x", "' sslrootcert='x"]);
+        run("encoded passwords", &["kept"], (password(), option), |(start, option)| {
+            let password = format!("{start}{option}");
+            let encoded = utf8_percent_encode(&password, NON_ALPHANUMERIC);
+            let text = format!("postgres://u:{encoded}@h/d?sslmode=verify-full");
+
+            let url = Url::parse("url", &text, None).unwrap();
+            let list = Url::parse("url", &url.for_login("u", &password), None).unwrap();
+
+            for parsed in [url, list] {
+                prop_assert_eq!(parsed.config.get_password(), Some(password.as_bytes()));
+                let expected =
+                    "host='h' port='5432' dbname='d' user='s' password='p' sslmode='require'";
+                prop_assert_eq!(parsed.for_login("s", "p"), expected);
+            }
+            Ok("kept")
+        });
+    }
+}

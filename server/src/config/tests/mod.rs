@@ -3,6 +3,7 @@ use approval_ext_authz::Proxy;
 use super::*;
 
 mod documented;
+mod fuzz_tests;
 
 const MINIMAL_CONFIG: &str = "[database]\nurl = \"postgres://u:secret@h/d\"\n\
      [policy]\nfile = \"p.toml\"\n[auth.tokens]\nfile = \"t.toml\"\n";
