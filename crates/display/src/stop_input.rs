@@ -342,3 +342,71 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use std::iter::successors;
+
+    use approval_api::names::Principal;
+    use approval_fuzz::run;
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::*;
+
+    const SURROUNDINGS: &[&str] = &[" ", "\n", "\u{200b}", "*", ".", "\"", "`", "<", ">", "”"];
+
+    fn surroundings() -> impl Strategy<Value = String> {
+        vec(select(SURROUNDINGS), 0..3).prop_map(|pieces| pieces.concat())
+    }
+
+    fn pasted(names: &'static [&'static str]) -> impl Strategy<Value = String> {
+        (surroundings(), select(names), surroundings())
+            .prop_map(|(before, name, after)| format!("{before}{name}{after}"))
+    }
+
+    #[test]
+    fn corrections_end_and_never_widen_a_stop() {
+        let ids: BTreeSet<String> = ["payments", "*"].map(String::from).into();
+        let cases = (pasted(&["", "*", "Payments", "new"]), pasted(&["", "sam"]));
+        run("refused stops", &["corrected", "unchanged"], cases, |(workspace, requester)| {
+            let typed = StopInput { workspace, requester };
+
+            let corrections: Vec<StopInput> =
+                successors(typed.after_refusal(&ids), |last| last.after_refusal(&ids))
+                    .take(3)
+                    .collect();
+
+            prop_assert!(corrections.len() <= 2, "at most one for each field");
+            for StopInput { workspace, requester } in &corrections {
+                prop_assert!(*workspace == typed.workspace || is_one_workspace(workspace));
+                prop_assert_eq!(requester.is_empty(), typed.requester.is_empty());
+            }
+            Ok(if corrections.is_empty() { "unchanged" } else { "corrected" })
+        });
+    }
+
+    #[test]
+    fn pasted_name_stops_that_person_and_nobody_else() {
+        let backend = Actor::without_alias(&Principal::parse("tokens:backend").unwrap());
+        let known = ["sam@corp.example", "kim@corp.example"].map(|name| Requester {
+            actor: backend.clone(),
+            on_behalf_of: OnBehalfOf::parse(name).ok(),
+        });
+        let people = People::default();
+        let cases = pasted(&[
+            "sam@corp.example",
+            "mailto:sam@corp.example",
+            "requested by tokens:backend for sam@corp.example",
+        ]);
+        run("pasted requesters", &["stopped"], cases, |typed| {
+            let name = correct_requester(&typed, &known, &people, &backend).unwrap_or(typed);
+
+            let name = OnBehalfOf::parse(name).unwrap();
+            let target = Target::new(&name, &people);
+            let is_stopped =
+                |one: &Requester| target.reaches(&one.actor, one.on_behalf_of.as_ref());
+            prop_assert_eq!(known.each_ref().map(is_stopped), [true, false]);
+            Ok("stopped")
+        });
+    }
+}

@@ -91,3 +91,60 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::run;
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::ESCAPE;
+    use crate::scan::{find_matches, normalise};
+
+    /// Parts of codes and of words.
+    const PIECES: &[&str] = &["\u{1b}", "\u{1b}[", "31", ";", "m", " ", "é", "DR", "op", "drop"];
+
+    const CODES: &[&str] = &["", "", "\u{1b}[0m", "\u{1b}[1m\u{1b}[38;5;196m", "\u{1b}[?25l"];
+
+    fn text() -> impl Strategy<Value = String> {
+        vec(select(PIECES), 0..12).prop_map(|pieces| pieces.concat())
+    }
+
+    #[test]
+    fn codes_within_a_phrase_never_hide_it() {
+        const PHRASE: &str = "will be destroyed";
+        let cases = (text(), vec(select(CODES), PHRASE.len()), text());
+        run("coloured phrases", &["found"], cases, |(before, codes, after)| {
+            let mut coloured = String::new();
+            for (code, character) in codes.into_iter().zip(PHRASE.chars()) {
+                coloured.push_str(code);
+                coloured.push(character);
+            }
+            // The full stop ends an unfinished code, which would take the phrase's first letter.
+            let text = normalise(&format!("{before}.{coloured}{after}"));
+
+            let matches = find_matches(&text, PHRASE);
+
+            prop_assert_eq!(matches.len(), 1);
+            let found = &text[matches[0].clone()];
+            prop_assert!(found.starts_with('w') && found.ends_with('d'), "{found:?}");
+            Ok("found")
+        });
+    }
+
+    #[test]
+    fn escape_characters_hide_no_match_and_matches_never_overlap() {
+        let pattern = select(vec!["drop", " drop ", "p é", "31m", "é"]);
+        run("broken codes", &["found", "absent"], (text(), pattern), |(text, pattern)| {
+            let text = normalise(&text);
+
+            let matches = find_matches(&text, pattern);
+
+            prop_assert!(!matches.is_empty() || !text.replace(ESCAPE, "").contains(pattern));
+            prop_assert!(matches.windows(2).all(|pair| pair[0].end <= pair[1].start));
+            for range in &matches {
+                prop_assert!(text.get(range.clone()).is_some_and(|found| !found.is_empty()));
+            }
+            Ok(if matches.is_empty() { "absent" } else { "found" })
+        });
+    }
+}

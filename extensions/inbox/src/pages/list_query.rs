@@ -177,3 +177,86 @@ fn midnight(day: &str, days_later: i8) -> Option<Timestamp> {
     let day = day.checked_add(days_later.days()).ok()?;
     Some(day.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp())
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{run, texts};
+    use jiff::Timestamp;
+    use proptest::{collection::btree_map, prelude::*, sample::select};
+
+    use super::{ListQuery, days};
+
+    const NAMES: &[&str] = &[
+        "words",
+        "action",
+        "workspace",
+        "person",
+        "since",
+        "until",
+        "before",
+        "state",
+        "requested",
+        "topic",
+        "oldest",
+    ];
+
+    /// Values that some field accepts, or almost accepts.
+    const VALUES: &[&str] = &[
+        "DENIED",
+        "NEVER_USED",
+        " 2026-10-01 ",
+        "2026-02-30",
+        "0001-01-01",
+        "9999-12-31",
+        "-000001-01-01",
+        "a&state=ALL+%41",
+    ];
+
+    fn parse(fields: &[(&str, &str)]) -> ListQuery {
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+        serde_html_form::from_bytes(query.as_bytes()).unwrap()
+    }
+
+    /// Everything that selects rows, except the start of the page. `None` for an invalid filter.
+    fn selection(query: &ListQuery) -> Option<String> {
+        let history = query.history().ok()?;
+        Some(format!("{:?}", (history.filters, history.words, history.topic, history.oldest)))
+    }
+
+    #[test]
+    fn link_of_a_history_page_selects_the_same_rows() {
+        let value = prop_oneof![select(VALUES).prop_map(str::to_owned), texts()];
+        let cases = btree_map(select(NAMES), value, 0..4);
+        run("history queries", &["valid", "invalid"], cases, |fields| {
+            let fields: Vec<_> =
+                fields.iter().map(|(name, value)| (*name, value.as_str())).collect();
+            let query = parse(&fields);
+            let Some(selected) = selection(&query) else { return Ok("invalid") };
+
+            prop_assert_eq!(selection(&parse(&query.history_fields())), Some(selected));
+            Ok("valid")
+        });
+    }
+
+    #[test]
+    fn period_has_all_of_its_first_and_last_day() {
+        let day = || {
+            (prop_oneof![1..9999u16, Just(2024)], 1..=12u8, 1..=28u8)
+                .prop_map(|(year, month, day)| format!("{year:04}-{month:02}-{day:02}"))
+        };
+        let second = |time: String| time.parse::<Timestamp>().unwrap().as_second();
+        run("periods", &["valid", "reversed"], (day(), day()), |(first, last)| {
+            let Ok(period) = days(&first, &last) else {
+                prop_assert!(last < first);
+                return Ok("reversed");
+            };
+
+            prop_assert!(first <= last);
+            let since = second(format!("{first}T00:00:00Z"));
+            let until = second(format!("{last}T23:59:59Z")) + 1;
+            prop_assert_eq!(period.since.map(Timestamp::as_second), Some(since));
+            prop_assert_eq!(period.until.map(Timestamp::as_second), Some(until));
+            Ok("valid")
+        });
+    }
+}
