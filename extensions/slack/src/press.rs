@@ -51,3 +51,93 @@ impl Press {
         Some(Self::Decide { user_id, view_id, shown, choice })
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_api::names::Namespace;
+    use approval_fuzz::{self as fuzz, mutate_text, mutations, run, texts};
+    use proptest::{prelude::*, sample::select};
+    use serde_json::json;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::modal::Modal;
+
+    fn shown(id: u128) -> Shown {
+        Shown {
+            user_id: "U1".to_owned(),
+            namespace: Namespace::default_namespace(),
+            id: Uuid::from_u128(id),
+            request_hash: "a hash".to_owned(),
+            last_run_id: String::new(),
+            has_approve: true,
+        }
+    }
+
+    /// A press in a dialog that has shown request 1 to U1. The button can name another request.
+    fn payloads() -> impl Strategy<Value = Value> {
+        let kind = select(vec!["block_actions", "view_submission", "view_closed"]);
+        let action = select(vec![APPROVE_ID, REVIEW_ACTION_ID, CHANGE_ID]);
+        let value = prop_oneof![
+            Just(json!(format!("default/{}", Uuid::from_u128(2)))),
+            Just(json!(serde_json::to_string(&shown(2)).unwrap())),
+            fuzz::json(),
+        ];
+        let options = select(vec![json!([]), json!([{"value": CHANGE_ID}]), Value::Null]);
+
+        (kind, select(vec!["U1", "U2"]), action, value, texts(), options).prop_map(
+            |(kind, user, action, value, reason, options)| {
+                let mut view = Modal::default().about(shown(1)).view();
+                view["id"] = json!("V1");
+                let inputs = &mut view["state"]["values"];
+                inputs[REASON_ID][REASON_ID]["value"] = json!(reason);
+                inputs[CHANGE_ID][CHANGE_ID]["selected_options"] = options;
+                json!({
+                    "type": kind,
+                    "user": {"id": user},
+                    "trigger_id": "T1",
+                    "actions": [{"action_id": action, "value": value}],
+                    "view": view,
+                })
+            },
+        )
+    }
+
+    #[test]
+    fn decision_is_about_the_request_that_this_user_saw() {
+        run("presses", &["approve", "deny", "no decision"], payloads(), |payload| {
+            let Some(Press::Decide { user_id, shown: seen, choice, .. }) = Press::parse(&payload)
+            else {
+                return Ok("no decision");
+            };
+
+            prop_assert_eq!(seen, (user_id == "U1").then(|| shown(1)));
+            let Choice::Deny { reason, asks_for_change } = choice else { return Ok("approve") };
+            let inputs = &payload["view"]["state"]["values"];
+            let typed = inputs[REASON_ID][REASON_ID]["value"].as_str().unwrap();
+            prop_assert_eq!(reason, typed.trim());
+            let options = inputs[CHANGE_ID][CHANGE_ID]["selected_options"].as_array();
+            prop_assert_eq!(asks_for_change, options.is_some_and(|all| !all.is_empty()));
+            Ok("deny")
+        });
+    }
+
+    #[test]
+    fn only_the_approve_button_approves_even_in_a_corrupted_payload() {
+        let wanted = ["approve", "deny", "no decision"];
+        run("corrupted presses", &wanted, (payloads(), mutations()), |(payload, mutations)| {
+            let text = mutate_text(&payload.to_string(), &mutations);
+            let payload: Value = serde_json::from_str(&text).unwrap_or_default();
+            let Some(Press::Decide { user_id, shown, choice, .. }) = Press::parse(&payload) else {
+                return Ok("no decision");
+            };
+
+            prop_assert_eq!(payload["user"]["id"].as_str(), Some(user_id.as_str()));
+            prop_assert!(shown.is_none_or(|shown| shown.user_id == user_id));
+            let is_approve_button = payload["type"].as_str() == Some("block_actions")
+                && payload["actions"][0]["action_id"].as_str() == Some(APPROVE_ID);
+            prop_assert_eq!(matches!(choice, Choice::Approve), is_approve_button);
+            Ok(if is_approve_button { "approve" } else { "deny" })
+        });
+    }
+}

@@ -164,3 +164,46 @@ mod tests {
         assert_eq!(start.elapsed().as_secs(), 50);
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{self as fuzz, few_mutations, mutate_text, run, texts};
+    use proptest::{option, prelude::*, sample::select};
+    use serde_json::{Value, json};
+
+    use super::Envelope;
+
+    #[test]
+    fn envelope_keeps_its_id_and_only_an_interaction_has_a_payload() {
+        let kind = select(vec!["hello", "disconnect", "interactive", "events_api"]);
+        let cases = (kind, option::of(texts()), fuzz::json(), few_mutations());
+        let wanted = ["hello", "disconnect", "interactive", "other", "ignored"];
+        run("envelopes", &wanted, cases, |(kind, id, payload, mutations)| {
+            let message = json!({"type": kind, "envelope_id": id, "payload": payload});
+            let text = mutate_text(&message.to_string(), &mutations);
+            let sent: Value = serde_json::from_str(&text).unwrap_or_default();
+
+            let outcome = match Envelope::parse(&text) {
+                Some(Envelope::Hello) => "hello",
+                Some(Envelope::Disconnect) => "disconnect",
+                Some(Envelope::Interactive { envelope_id, payload }) => {
+                    prop_assert_eq!(sent["envelope_id"].as_str(), Some(envelope_id.as_str()));
+                    prop_assert_eq!(&sent["payload"], &payload);
+                    "interactive"
+                }
+                Some(Envelope::Other { envelope_id }) => {
+                    prop_assert_eq!(sent["envelope_id"].as_str(), Some(envelope_id.as_str()));
+                    prop_assert!(sent["type"].as_str() != Some("interactive"));
+                    return Ok("other");
+                }
+                None => {
+                    // Slack repeats a message that is not acknowledged.
+                    prop_assert!(!sent["type"].is_string() || !sent["envelope_id"].is_string());
+                    return Ok("ignored");
+                }
+            };
+            prop_assert_eq!(sent["type"].as_str(), Some(outcome));
+            Ok(outcome)
+        });
+    }
+}
