@@ -158,3 +158,35 @@ impl JobToken {
         (self.lifetime / RENEWALS_PER_LIFETIME).max(RETRY_DELAY)
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{few_mutations, mutate, run};
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn token_is_renewed_before_it_expires_but_at_most_once_a_second() {
+        let time = || prop_oneof![0..10u64, any::<u64>(), Just(u64::MAX)];
+        let cases = (time(), time(), few_mutations());
+        run("job tokens", &["accepted", "refused"], cases, |(iat, exp, mutations)| {
+            let claims = json!({"iat": iat, "exp": exp}).to_string();
+            let claims = URL_SAFE_NO_PAD.encode(mutate(claims.as_bytes(), &mutations));
+            let body = json!({"value": format!("header.{claims}.signature")}).to_string();
+
+            let token = JobToken::parse(body.as_bytes(), Instant::now());
+
+            if mutations.is_empty() {
+                let lifetime = token.as_ref().map(|token| token.lifetime.as_secs());
+                prop_assert_eq!(lifetime, exp.checked_sub(iat));
+            }
+            let Some(token) = token else { return Ok("refused") };
+            let delay = token.renewal_delay();
+            prop_assert!(delay >= RETRY_DELAY);
+            prop_assert!(delay < token.lifetime || token.lifetime <= RETRY_DELAY);
+            Ok("accepted")
+        });
+    }
+}

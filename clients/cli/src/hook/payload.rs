@@ -240,3 +240,44 @@ impl ToolCall {
         serde_json::from_value::<ToolEvent>(event).expect("an event").call().expect("a call")
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{run, texts};
+    use proptest::{collection::btree_map, prelude::*, sample::select};
+    use serde_json::{Value, json};
+
+    use super::{ToolEvent, VS_CODE_TOOL};
+
+    const ARGUMENTS: &[&str] =
+        &["command", "description", "explanation", "goal", "risk", "timeout", "directory"];
+
+    #[test]
+    fn context_has_every_argument_except_the_notes_on_a_shell_command() {
+        let tool = select(vec!["Bash", VS_CODE_TOOL, "mcp__db__query"]);
+        let value = prop_oneof![texts().prop_map(Value::from), any::<bool>().prop_map(Value::from)];
+        let cases = (tool, btree_map(select(ARGUMENTS), value, 0..5));
+        run("tool events", &["shell", "other tool", "refused"], cases, |(tool, input)| {
+            let event = json!({
+                "hook_event_name": "PreToolUse", "cwd": "/", "tool_name": tool, "tool_input": input,
+            });
+            let event = serde_json::from_str::<ToolEvent>(&event.to_string());
+            let Some(call) = event.ok().and_then(|event| event.call().ok()) else {
+                return Ok("refused");
+            };
+
+            let omitted: &[&str] = match tool {
+                "Bash" => &["command", "description", "risk", "timeout"],
+                VS_CODE_TOOL => &["command", "explanation", "goal", "risk", "timeout"],
+                _ => &[],
+            };
+            let is_shell = !omitted.is_empty();
+            let command = input.get("command").and_then(Value::as_str).filter(|_| is_shell);
+            prop_assert_eq!(call.command.as_deref(), command);
+            let mut covered = input.clone();
+            covered.retain(|name, _| !omitted.contains(name));
+            prop_assert_eq!(Value::Object(call.input), serde_json::to_value(covered).unwrap());
+            Ok(if is_shell { "shell" } else { "other tool" })
+        });
+    }
+}

@@ -315,3 +315,57 @@ mod tests {
         assert!(io::read_to_string(client).unwrap() == output);
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use std::io::{Read, Seek};
+
+    use approval_api::proto::OperationResult;
+    use approval_fuzz::{few_mutations, mutate, run};
+    use proptest::{prelude::*, sample::select};
+
+    use super::{TaskEvent, copy};
+
+    /// The results of a task's tool, and whether they are a success.
+    const RESULTS: &[(&str, bool)] = &[
+        (r#"{"content":[{"isError":true}]}"#, true),
+        (r#"{"isError":false,"result":{"isError":true}}"#, true),
+        (r#"{"isError":true,"result":{}}"#, false),
+        (r#"{"isError":"no"}"#, false),
+        (r#"{"resultType":"input_required"}"#, false),
+        ("null", false),
+        (r#""done""#, false),
+    ];
+
+    #[test]
+    fn output_is_copied_and_a_task_succeeds_only_if_its_tool_does() {
+        let start =
+            select(vec![r#""id":1,"result""#, r#""method":"notifications/tasks","params""#]);
+        let status = select(vec!["working", "completed", "failed", "cancelled"]);
+        let cases = (start, status, select(RESULTS), few_mutations());
+        let wanted = ["succeeded", "no success", "corrupted"];
+        run("task messages", &wanted, cases, |(start, status, (result, is_success), mutations)| {
+            let task = format!(r#"{{"taskId":"t1","status":"{status}","result":{result}}}"#);
+            let mut output = mutate(format!("{{{start}:{task}}}").as_bytes(), &mutations);
+            output.push(b'\n');
+
+            let mut client = tempfile::tempfile().unwrap();
+            let mut events: Vec<TaskEvent> = Vec::new();
+            copy(output.as_slice(), || &client, |seen| events.extend(seen.task)).unwrap();
+
+            let mut copied = Vec::new();
+            client.rewind().unwrap();
+            client.read_to_end(&mut copied).unwrap();
+            prop_assert_eq!(copied, output);
+            if !mutations.is_empty() {
+                return Ok("corrupted");
+            }
+            let has_succeeded = events.iter().any(|event| match event {
+                TaskEvent::Ended(_, report) => report.result == OperationResult::Succeeded,
+                TaskEvent::Started(_) => false,
+            });
+            prop_assert_eq!(has_succeeded, status == "completed" && is_success);
+            Ok(if has_succeeded { "succeeded" } else { "no success" })
+        });
+    }
+}

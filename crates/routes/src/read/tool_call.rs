@@ -463,3 +463,57 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{few_mutations, mutate_text, run};
+    use proptest::{collection::vec, prelude::*, sample::select};
+    use serde_json::{Value, json, value::to_raw_value};
+
+    use super::{
+        McpMessage, is_same,
+        mcp_methods::{HARMLESS, TASK_UPDATE},
+    };
+    use crate::Routes;
+
+    /// Answers to a task's question, and whether they leave the tool's effect alone.
+    const ANSWERS: &[(&str, bool)] = &[
+        (r#"{"action":"decline"}"#, true),
+        (r#"{"action":"cancel","content":null}"#, true),
+        (r#"{"roots":[{"uri":"file:///a"}]}"#, true),
+        (r#"{"action":"accept"}"#, false),
+        (r#"{"action":"decline","content":{"all":true}}"#, false),
+        (r#"{"roots":[],"action":"accept"}"#, false),
+        ("7", false),
+    ];
+
+    #[test]
+    fn only_harmless_methods_and_declines_pass_beside_a_gated_tool() {
+        let mut routes = Routes::default();
+        routes.index.has_gated_tools = true;
+        let method = prop_oneof![
+            select(HARMLESS.to_vec()),
+            select(vec![TASK_UPDATE, "Tasks/Update", "tools/call"]),
+        ];
+        let cases = (method, few_mutations(), vec(select(ANSWERS), 0..3), any::<bool>());
+        let wanted = ["passed", "refused"];
+        run("MCP methods", &wanted, cases, |(method, mutations, answers, is_batch)| {
+            let method = mutate_text(method, &mutations);
+            let mut responses = json!({});
+            for (index, (answer, _)) in answers.iter().enumerate() {
+                responses[index.to_string()] = serde_json::from_str::<Value>(answer).unwrap();
+            }
+            let params = json!({"taskId": "t1", "inputResponses": responses});
+            let message = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+            let body = if is_batch { json!([message]) } else { message };
+            let body = to_raw_value(&body).unwrap();
+
+            let checked = McpMessage::find(Some(&*body)).and_then(|it| routes.check_message(it));
+
+            let declines = is_same(&method, TASK_UPDATE) && answers.iter().all(|answer| answer.1);
+            let is_harmless = declines || HARMLESS.contains(&method.as_str());
+            prop_assert_eq!(checked.is_ok(), is_harmless);
+            Ok(if is_harmless { "passed" } else { "refused" })
+        });
+    }
+}
