@@ -40,7 +40,11 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Certific
             Err(CertificateError("contains no certificate".to_owned()))
         }
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(CertificateError(format!("is not a PEM file: {error}"))),
+        // The parser's error can quote a line, which may be a key without its line breaks.
+        Err(_) => Err(CertificateError(
+            "is not a PEM file: each section needs a BEGIN line, lines of Base64 and an END line"
+                .to_owned(),
+        )),
     }
 }
 
@@ -67,6 +71,13 @@ pub fn system_roots() -> Result<RootCertStore, CertificateError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_does_not_depend_on_a_key_in_the_file() {
+        let error = |key| certificates(format!("-----BEGIN PRIVATE KEY----- {key}\n").as_bytes());
+
+        assert_eq!(error("AQID").unwrap_err(), error("BAUG").unwrap_err());
+    }
 
     #[test]
     fn every_certificate_of_a_bundle_is_read() {
