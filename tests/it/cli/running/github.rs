@@ -95,7 +95,8 @@ impl Actions {
         tokio::spawn(async move { axum::serve(listener, app).await });
 
         let jwks = "https://token.actions.githubusercontent.com/.well-known/jwks";
-        let config = recipe("GitHub Actions").must_replace(jwks, &keys.url);
+        let issuer = recipe("GitHub Actions").unset("database").unset("policy");
+        let config = issuer.must_replace(jwks, &keys.url);
         let policy = format!(
             "{}\n[[bindings]]\nrole = 'requester'\nprincipals = ['github:{WORKFLOW}']\nworkspaces = ['*']",
             policy_text()

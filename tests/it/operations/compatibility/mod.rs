@@ -33,7 +33,7 @@ const HELD: Option<i32> = Some(3);
 const REFUSED: Option<i32> = Some(5);
 
 /// Fields whose values are wording for people, which may change.
-const WORDING: [&str; 1] = ["title"];
+const WORDING: [&str; 2] = ["title", "notices"];
 
 fn parse(text: &str) -> Value {
     serde_json::from_str(text).expect(text)

@@ -203,6 +203,12 @@ async fn no_statement_reads_too_much_after_a_restore() {
     let restored = filled.restore_dump().await;
     let started = restored.owners_store().begin_new_history().await.unwrap();
     started.end().await.unwrap();
+    // The command also cancels the open approvals, but this test needs them.
+    let keep_open =
+        "UPDATE approval_authority.history SET (system_identifier, events_oid, timeline) =
+        (SELECT system_identifier, events_oid, timeline FROM approval_authority.current_history())";
+    restored.execute(keep_open).await;
+
     examine(&restored, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 

@@ -11,11 +11,12 @@ use approval_client::proto::{
     ResumeRequest, StopRequest, WatchApprovalsRequest, WatchStart,
 };
 use approval_core::{
-    approval::people::Actor,
+    approval::{people::Actor, stage::Stage},
     traffic::{Count, FieldNames, Group, TrafficOutcome},
 };
 use approval_store::{
     Store,
+    announcements::{MessageAddress, Shown},
     approvals::facts::FactsQuery,
     batch::{LockMode, Subjects},
     endpoints::LEASE,
@@ -112,6 +113,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     database.store().approved_by(|approver| alice.contains(approver)).await.unwrap();
 
     notifications(&database.store()).await;
+    announcements(&database.store(), held.parse().unwrap()).await;
     proofs(&database.store(), held.parse().unwrap()).await;
     sessions(database).await;
     request_groups(&database.store()).await;
@@ -193,6 +195,27 @@ async fn notifications(store: &Store) {
     assert!(news.len() >= 1_000, "{}", news.len());
     let workspace = WorkspaceId::parse("w1").unwrap();
     store.display_names(&Namespace::default_namespace(), &[workspace]).await.unwrap();
+}
+
+/// A chat has announced a request that is no longer pending, and corrects its message.
+async fn announcements(store: &Store, id: uuid::Uuid) {
+    let deliveries = store.deliveries();
+    let lease = deliveries.take_endpoint("chat", true).await.unwrap().unwrap();
+    let keys = [(Namespace::default_namespace(), id)];
+    let shown = [Shown { key: keys[0].clone(), revision: 1, stage: Stage::PENDING }];
+    let message = MessageAddress { channel: "C1".to_owned(), id: "1.0".to_owned() };
+
+    assert!(deliveries.begin_announcements(&lease, &shown, None, None).await.unwrap());
+    deliveries.record_posted(&lease, &shown, Some(&message)).await.unwrap();
+    deliveries.advance_announcements(&lease, &keys).await.unwrap();
+    deliveries.advance_all_announcements(&lease).await.unwrap();
+    assert_eq!(deliveries.posts(&lease, &keys).await.unwrap().len(), 1);
+    deliveries.needed_notifications(&lease).await.unwrap();
+
+    let outdated = deliveries.outdated_announcements(&lease, None).await.unwrap();
+    deliveries.record_shown(&lease, &[outdated[0].settled()]).await.unwrap();
+    deliveries.forget_message(&lease, &keys[0]).await.unwrap();
+    store.delete_old_announcements().await.unwrap();
 }
 
 /// Somebody signs in, returns after a while and leaves.
