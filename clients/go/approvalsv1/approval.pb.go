@@ -1892,7 +1892,7 @@ type PossibleApprovers struct {
 	Workspaces []string `protobuf:"bytes,3,rep,name=workspaces,proto3" json:"workspaces,omitempty"`
 	// How many entries are left out.
 	OmittedCount int32 `protobuf:"varint,4,opt,name=omitted_count,json=omittedCount,proto3" json:"omitted_count,omitempty"`
-	// The names in [[people]] of those who can approve in Slack, whose ids tell a reader
+	// The names that the policy gives to those who can approve in Slack, whose ids tell a reader
 	// nothing. They are not in principals.
 	SlackUsers    []string `protobuf:"bytes,5,rep,name=slack_users,json=slackUsers,proto3" json:"slack_users,omitempty"`
 	unknownFields protoimpl.UnknownFields
