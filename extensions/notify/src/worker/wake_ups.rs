@@ -7,7 +7,11 @@ use approval_service::extension::deliveries::ChangedLogs;
 use tokio::time::{Instant, sleep_until};
 
 /// Each wake-up costs several statements, so the events of a busy log must share them.
-const MIN_INTERVAL: Duration = Duration::from_millis(20);
+const WEBHOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A chat prepares a message for each request that is still pending at the end of a read, so
+/// frequent reads would slow a busy gate.
+const CHAT_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct WakeUps<'a> {
     changed: &'a ChangedLogs,
@@ -16,9 +20,13 @@ pub(super) struct WakeUps<'a> {
 }
 
 impl<'a> WakeUps<'a> {
-    /// `workers` share one rate, so that together they load the database like a single worker.
-    pub(super) fn new(changed: &'a ChangedLogs, workers: u32) -> Self {
-        Self { changed, interval: MIN_INTERVAL * workers.max(1), not_before: Instant::now() }
+    pub(super) fn for_webhook(changed: &'a ChangedLogs) -> Self {
+        Self { changed, interval: WEBHOOK_INTERVAL, not_before: Instant::now() }
+    }
+
+    /// `chats` share one rate, so that together they load the database like a single chat.
+    pub(super) fn for_chat(changed: &'a ChangedLogs, chats: u32) -> Self {
+        Self { changed, interval: CHAT_INTERVAL * chats.max(1), not_before: Instant::now() }
     }
 
     /// Returns when a wanted log has changed. The first change after a quiet time is not delayed.
@@ -43,14 +51,14 @@ mod tests {
     async fn only_the_first_change_of_a_burst_wakes_at_once() {
         for workers in [1, 3] {
             let changed = ChangedLogs::default();
-            let mut wake_ups = WakeUps::new(&changed, workers);
+            let mut wake_ups = WakeUps::for_chat(&changed, workers);
             let start = Instant::now();
 
             let mut intervals = Vec::new();
             for _ in 0..3 {
                 changed.insert(&Namespace::default_namespace());
                 wake_ups.next(|_| true).await;
-                intervals.push(start.elapsed().as_millis() / MIN_INTERVAL.as_millis());
+                intervals.push(start.elapsed().as_millis() / CHAT_INTERVAL.as_millis());
             }
 
             assert_eq!(intervals, [0, u128::from(workers), u128::from(2 * workers)]);

@@ -88,7 +88,7 @@ impl EndpointWorker {
         let mut progress = Progress { may_have_stuck_logs: true, ..Default::default() };
         let mut passes = FuturesUnordered::new();
         let mut next_poll = Instant::now();
-        let mut wake_ups = WakeUps::new(&self.changed, 1);
+        let mut wake_ups = WakeUps::for_webhook(&self.changed);
         let mut is_woken = false;
 
         while !self.draining.is_cancelled() {

@@ -224,7 +224,7 @@ impl EndpointWorker {
         let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
         let mut skips_stop = false;
-        let mut wake_ups = WakeUps::new(&self.changed, self.chats);
+        let mut wake_ups = WakeUps::for_chat(&self.changed, self.chats);
 
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest).await?;
