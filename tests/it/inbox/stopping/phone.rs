@@ -91,7 +91,7 @@ async fn stop_of_everyone_says_that_it_matches_nobody() {
     type_reason(&mut phone, "Agents run wild").await;
     phone.press("button", "anyway").await;
 
-    phone.see("The stop stays active").await;
+    phone.see("It has stopped nothing").await;
     check_screen(&mut phone, "stop-6-nobody-result", &shown).await;
     check(&phone.text().await, &[], &["Stopped:"]);
 }

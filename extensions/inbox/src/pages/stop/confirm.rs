@@ -287,7 +287,7 @@ async fn describe(inbox: &Inbox, user: &CurrentUser, input: &StopInput) -> Strin
 }
 
 /// Whether the policy can hold the requests of `approvalctl hook`.
-fn may_have_hooks(policy: &Policy) -> bool {
+pub(super) fn may_have_hooks(policy: &Policy) -> bool {
     policy.unlisted_actions() == UnlistedActions::Gate
         || policy.actions().keys().any(|action| matches!(action.as_str(), RUN_COMMAND | USE_TOOL))
 }

@@ -32,6 +32,7 @@ struct ResultPage {
     /// Set if none of the active stops matches anybody.
     advice: Option<Advice>,
     paragraphs: Vec<String>,
+    may_have_hooks: bool,
     runs: String,
 }
 
@@ -110,7 +111,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
             advice = Some(Advice::new(user, &input, unknown, &suggestions));
         }
         paragraphs
-            .push("The stop stays active, and blocks a future caller that matches it.".to_owned());
+            .push("It has stopped nothing. The stop stays active, and blocks a future caller that matches it.".to_owned());
         format!("This {}: {}", display::MATCHES_NOBODY, targets(&unmatched))
     };
 
@@ -120,6 +121,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
         heading,
         advice,
         paragraphs,
+        may_have_hooks: super::confirm::may_have_hooks(caller.policy()),
         runs: link_to_stops(runs::PATH, namespace, ids),
     })
 }
