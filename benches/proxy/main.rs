@@ -37,6 +37,7 @@ use tonic::{
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tonic_prost::ProstCodec;
 
+#[path = "../bench/mod.rs"]
 mod bench;
 
 use bench::{
