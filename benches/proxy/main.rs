@@ -3,6 +3,7 @@
 //!
 //! The part `builtin` compares the processor time and the memory of `approvalctl proxy` with
 //! those of Envoy. The part `grpc` does so for unary gRPC calls, in less than a minute.
+//! The part `http-checks` compares the two other kinds of check with that of Envoy.
 //!
 //! `SERVER_BINARY` and `CTL_BINARY` name other builds of the two programs to measure.
 //!
@@ -39,6 +40,7 @@ use tonic_prost::ProstCodec;
 
 #[path = "../bench/mod.rs"]
 mod bench;
+mod http_checks;
 
 use bench::{
     Bench, CURRENT_BINARY, all_selected, is_selected,
@@ -100,6 +102,9 @@ async fn main() {
     }
     if is_selected("grpc") {
         grpc_beside_envoy(&bench).await;
+    }
+    if is_selected("http-checks") {
+        http_checks::compare(&bench).await;
     }
     if !all_selected() {
         return;
