@@ -26,7 +26,13 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 use uuid::Uuid;
 
-use crate::{Inbox, view::approval::card::as_of};
+use crate::{
+    Inbox,
+    view::approval::{
+        card::{as_of, is_unusable},
+        status::outcome_heading,
+    },
+};
 
 /// Phones replace the plain quotation marks as people type.
 const QUOTATION_MARKS: [char; 10] = ['"', '\'', '`', '“', '”', '„', '‘', '’', '«', '»'];
@@ -50,7 +56,10 @@ impl Inbox {
         let reader = self.service.reader_with_stops(caller, namespace, approvals).await?;
         approvals.retain(|one| {
             let outline = as_of(reader.now(), reader.outline(one), one);
-            let texts = approval_texts(&outline, reader.now());
+            // A summary costs more than an outline, and only an unused approval needs one.
+            let cannot_be_used = outline.state() == ApprovalState::Approved
+                && is_unusable(one, &reader.summary(one), &reader);
+            let texts = approval_texts(&outline, cannot_be_used, reader.now());
             let name = reader.workspace_name(one);
             operation_matches(one.id(), &one.request.operation, name, texts, caller.policy(), words)
         });
@@ -87,7 +96,7 @@ impl Inbox {
 }
 
 /// The reasons, the people and the outcome, in the words of a row.
-fn approval_texts(approval: &Approval, now: Timestamp) -> Vec<String> {
+fn approval_texts(approval: &Approval, cannot_be_used: bool, now: Timestamp) -> Vec<String> {
     let mut texts: Vec<String> = display::reasons(approval).map(str::to_owned).collect();
     texts.push(approval.requester_alias.clone());
 
@@ -95,17 +104,13 @@ fn approval_texts(approval: &Approval, now: Timestamp) -> Vec<String> {
     lines.extend(display::lifting(approval));
     // Otherwise any part of "pending" would match the whole inbox.
     if approval.state() != ApprovalState::Pending {
-        lines.push(display::state(approval, now));
+        let state = display::state(approval, now);
+        texts.push(outcome_heading(approval, &state, cannot_be_used));
+        lines.push(state);
     }
     for line in lines {
         let by = format!("{} by {} {}", line.word, line.by.principal, line.by.alias);
         texts.extend([by, line.reason]);
-    }
-
-    match approval.state() {
-        ApprovalState::Approved => texts.push("approved, not used yet".to_owned()),
-        ApprovalState::Consumed => texts.push(display::result_heading(approval)),
-        _ => {}
     }
     texts
 }

@@ -3,6 +3,7 @@
 use approval_api::names::Namespace;
 use approval_client::proto::{ApprovalState, OperationResult};
 use jiff::{SignedDuration, Timestamp, ToSpan, tz::TimeZone};
+use nix::sys::signal::Signal;
 use reqwest::StatusCode;
 use serde_json::json;
 
@@ -12,6 +13,7 @@ use super::{
 };
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
+    edit::Edit,
     evidence::{config_with_key_in, new_key},
     export::{csv_ids, orders},
     harness::request,
@@ -200,7 +202,7 @@ async fn deleted_workspace_is_found_by_its_name() {
 #[ignore = "needs Chromium"]
 async fn search_finds_the_text_of_each_row() {
     let mut browser = Browser::new(DESKTOP).await;
-    let site = OidcInbox::with_policy(REFUNDS).await;
+    let mut site = OidcInbox::with_policy(&format!("{REFUNDS}[actions.wipe]")).await;
     let bob = site.process.caller("bob").await;
     site.process.caller("admin").await.put_named("w1", "", "Shop").await;
     use_budget(&site.backend, refund("w1", "A-1", 15)).await;
@@ -213,7 +215,16 @@ async fn search_finds_the_text_of_each_row() {
     let stop = bob.stop("w4", "").await.unwrap();
     bob.until_state(&stopped, ApprovalState::Cancelled).await;
     bob.resume(&stop).await.unwrap();
+
+    let alice = site.process.caller("alice").await;
+    alice.approve(&site.request("w5", "secret_write").await).await;
+    alice.approve(&site.request("w6", "wipe").await).await;
+    let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
+    site.process.write("policy.toml", &policy.add_key("actions.wipe.approvals_required", 2));
+    site.process.signal(Signal::SIGHUP);
+    site.process.logs("reloaded the policy").await;
     site.log_in(&mut browser, "alice", "/history").await;
+    check(&browser.text().await, &["but cannot be used", "not used yet"], &[]);
 
     for (words, workspaces) in [
         ("shop", json!(["w1"])),
@@ -224,6 +235,8 @@ async fn search_finds_the_text_of_each_row() {
         ("change+requested", json!(["w3"])),
         ("stopped+wild", json!(["w4"])),
         ("bob", json!(["w4", "w3"])),
+        ("not+used+yet", json!(["w5"])),
+        ("cannot", json!(["w6"])),
     ] {
         browser.open(&site.url(&format!("/history?words={words}"))).await;
         let found = "const titles = await page.locator('.history .line').allInnerTexts();

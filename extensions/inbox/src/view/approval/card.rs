@@ -57,8 +57,7 @@ impl Card {
     ) -> Self {
         let now = reader.now();
         let is_pending = summary.state() == ApprovalState::Pending;
-        let is_unusable = summary.state() == ApprovalState::Approved
-            && (is_outdated(&summary) || approval.missing(&reader.people_for(approval)).people > 0);
+        let is_unusable = is_unusable(approval, &summary, reader);
 
         let time_left = approval.status.expire_time.duration_since(now);
         let expiry_warning = if is_pending && time_left < EXPIRY_WARNING_THRESHOLD {
@@ -153,6 +152,17 @@ impl Card {
         let messages: Vec<_> = warnings.map(|warning| format!("{}.", warning.message)).collect();
         non_empty(messages.join(" "))
     }
+}
+
+/// See [`Card::is_unusable`]. An [outline](Reader::outline) cannot stand in for `summary`, because
+/// it does not say how the policy has changed.
+pub(crate) fn is_unusable(
+    approval: &Approval,
+    summary: &proto::Approval,
+    reader: &Reader<'_>,
+) -> bool {
+    summary.state() == ApprovalState::Approved
+        && (is_outdated(summary) || approval.missing(&reader.people_for(approval)).people > 0)
 }
 
 /// An approval's summary as it stands at a time.

@@ -24,7 +24,7 @@ impl Status {
     pub(crate) fn of(card: &Card) -> Self {
         let summary = &card.summary;
         let mut status = Self {
-            heading: capitalised(card.state.word),
+            heading: outcome_heading(summary, &card.state, card.is_unusable),
             explanation: capitalised(&card.state.note),
             time: card.state.time,
             names_actor: false,
@@ -34,17 +34,14 @@ impl Status {
         match summary.state() {
             ApprovalState::Pending => (status.heading, status.explanation) = pending(card),
             ApprovalState::Approved if card.is_unusable => {
-                status.heading += ", but cannot be used";
                 if !is_outdated(summary) {
                     status.explanation = "Too few of its approvals still count".to_owned();
                 }
             }
             ApprovalState::Approved => {
-                status.heading += ", not used yet";
                 status.explanation.insert_str(0, "Waiting for the requester. ");
             }
             ApprovalState::Consumed => {
-                status.heading = display::result_heading(summary);
                 status.time = None;
                 status.explanation = result_advice(summary.result()).to_owned();
                 // After the report, so that the evidence stays next to the result.
@@ -69,6 +66,17 @@ impl Status {
             status.explanation += ". This request was never used";
         }
         status
+    }
+}
+
+/// The heading for a request that is no longer pending. The search finds a row by it, too.
+pub(crate) fn outcome_heading(summary: &Approval, state: &StatusLine, is_unusable: bool) -> String {
+    let word = capitalised(state.word);
+    match summary.state() {
+        ApprovalState::Approved if is_unusable => format!("{word}, but cannot be used"),
+        ApprovalState::Approved => format!("{word}, not used yet"),
+        ApprovalState::Consumed => display::result_heading(summary),
+        _ => word,
     }
 }
 
