@@ -114,7 +114,7 @@ function refresh() {
   return waiting;
 }
 
-const { changes, waits, url } = document.querySelector("main").dataset;
+const { changes, remembers, waits, url } = document.querySelector("main").dataset;
 // The list changes only when the user asks, because a row that moves just before a tap could cause
 // the wrong decision.
 const isList = waits !== undefined;
@@ -255,7 +255,8 @@ if (currentRow)
     currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
 
 // The response to a form has the form's URL, which cannot be fetched.
-if (changes) saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
+if (changes || remembers !== undefined)
+  saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
 enhance();
 localise(document);
 if (changes) {

@@ -1,6 +1,6 @@
 //! The stop's pages in a browser of a phone's size.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use super::{SAM, active_stops, start};
@@ -20,6 +20,10 @@ async fn sign_in(site: &OidcInbox, group: &str, path: &str) -> Browser {
 
 async fn type_reason(phone: &mut Browser, reason: &str) {
     phone.run(&format!("await page.getByLabel('Reason for').fill('{reason}')")).await;
+}
+
+async fn typed_reason(phone: &mut Browser) -> Value {
+    phone.run("return await page.getByLabel('Reason for').inputValue()").await
 }
 
 /// Checks that the first screen has some texts in this order, and that the page is accessible.
@@ -69,6 +73,8 @@ async fn on_call_stops_a_recent_requester_without_typing_a_name() {
     admin.press("link", "Resume sam@").await;
     check_screen(&mut admin, "stop-9-resume", &["Resume sam@corp.example?"]).await;
     type_reason(&mut admin, "The agent is off").await;
+    admin.run("await page.reload()").await;
+    assert_eq!(typed_reason(&mut admin).await, "The agent is off");
     admin.press("button", "Resume sam@").await;
     admin.see("Resumed: sam@").await;
     phone.see("Resumed: sam@").await;
@@ -126,11 +132,14 @@ async fn back_stops_the_name_on_the_page_whatever_has_arrived_since() {
     let mut phone = sign_in(&site, "on-call", "/stop").await;
     phone.run("await page.getByText('One requester').click()").await;
     phone.press("link", SAM).await;
+    type_reason(&mut phone, "It runs wild").await;
     phone.press("link", "Delete workspace").await;
 
     site.backend.require_pending(for_person("kim", delete_workspace("legal"))).await;
-    phone.run("await page.goBack()").await;
-    type_reason(&mut phone, "It runs wild").await;
+    for step in ["await page.goBack()", "await page.reload()"] {
+        phone.run(step).await;
+        assert_eq!(typed_reason(&mut phone).await, "It runs wild", "{step}");
+    }
     phone.press("button", "Stop sam@").await;
 
     phone.see("Stopped: sam@").await;
