@@ -150,3 +150,23 @@ async fn history_says_who_stopped_a_request_and_why() {
     let (_, main) = page.split_once("<main").unwrap();
     check(&text_of(main), &["Stopped or cancelled", "Stopped by bob", "an agent runs wild"], &[]);
 }
+
+#[tokio::test]
+async fn stop_and_resumption_are_offered_again_after_the_session_has_ended() {
+    let site = start().await;
+    site.backend.require_pending(for_person(SAM, delete_workspace("payments"))).await;
+    let kim = Reader::new(&site, "kim", &["approvers"]).await;
+    let preview = kim.read(&format!("/stop/check?requester={SAM}")).await;
+    let stop = site.process.caller("alice").await.stop("", SAM).await.unwrap();
+    let resumption = kim.read(&format!("/resume?stop={stop}")).await;
+    site.database.execute("DELETE FROM approval_authority.sessions").await;
+
+    for (form, verb) in [(preview, "Stop"), (resumption, "Resume")] {
+        let (status, page) = submit(&site, &kim, &form, "my text").await;
+
+        assert_eq!(status, StatusCode::UNAUTHORIZED, "{verb}");
+        let button = format!(">{verb} {SAM}</button>");
+        check(&page, &["Your session has expired", "my text</textarea>", &button], &["Try again"]);
+    }
+    assert_eq!(active_stops(&site).await, [(String::new(), SAM.to_owned())]);
+}
