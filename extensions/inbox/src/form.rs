@@ -19,7 +19,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use crate::view::layout::Problem;
 
 /// The size limit for a form. It covers a reason, and each request of a group's page twice: as
-/// displayed and as selected.
+/// displayed and as selected. `forms.js` fits their titles into the rest.
 const MAX_FORM_BYTES: usize = 80 * 1024;
 
 /// The maximum number of a form's fields: about twice as many as a group's page sends.

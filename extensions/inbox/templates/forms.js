@@ -187,3 +187,36 @@ addEventListener("submit", (event) => {
   question.placeholder = "Enter what should change.";
   question.focus();
 });
+
+// A full group and a long reason leave only about 8 KB of the server's limit for a form.
+const MAX_TITLES = 20;
+const MAX_TITLES_BYTES = 4096;
+
+/**
+ * The titles of the first requests, and the number of the others.
+ * @param {HTMLInputElement[]} boxes
+ */
+function titlesOf(boxes) {
+  const titles = [];
+  let bytes = 0;
+  for (const box of boxes.slice(0, MAX_TITLES)) {
+    const title = (box.getAttribute("aria-label") ?? "").replace(/^Select: /, "");
+    bytes += new URLSearchParams({ title }).toString().length;
+    if (bytes > MAX_TITLES_BYTES) break;
+    titles.push(title);
+  }
+  const rest = boxes.length - titles.length;
+  return rest > 0 ? [...titles, `${rest} more`] : titles;
+}
+
+// A group's form names the requests that it decides, because without a session the server cannot read them for the
+// page that offers the form again. Hidden fields for all rows would exceed the limit.
+addEventListener("submit", ({ target: form, submitter }) => {
+  if (!(form instanceof HTMLFormElement && form.matches(".selection[method=post]"))) return;
+  for (const earlier of form.querySelectorAll(".chosen-title")) earlier.remove();
+
+  const deniesAll = submitter?.getAttribute("value") === "deny-all";
+  const titles = titlesOf(checkboxes(form).filter((box) => deniesAll || box.checked));
+  const field = { type: "hidden", name: "title", className: "chosen-title" };
+  form.prepend(...titles.map((value) => Object.assign(document.createElement("input"), field, { value })));
+});

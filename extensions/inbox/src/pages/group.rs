@@ -282,6 +282,7 @@ impl RequestLine {
     }
 
     /// The title and what sets the request apart, because a screen reader reads only this label.
+    /// `forms.js` also sends it as the request's title.
     fn checkbox_label(&self) -> String {
         let mut parts = vec![self.row.card.title.clone()];
         for (name, value) in &self.fields {

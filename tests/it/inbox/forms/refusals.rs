@@ -239,3 +239,46 @@ async fn request_for_a_change_is_offered_again_as_one() {
 
     check(&tab.browser.text().await, &["Wipe in w1", "Try again to ask for a change"], &["deny"]);
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn decision_from_a_group_is_offered_again_with_its_request() {
+    let mut tab = Tab::new(json!({})).await;
+    let site = OidcInbox::with_policy(POLICY).await;
+    let ids = request_previews(&site, 3).await;
+    tab.log_in(&site, GROUP).await;
+    tab.toggle(&ids[1]).await;
+
+    site.database.execute("DELETE FROM approval_authority.sessions").await;
+    tab.approve().await;
+
+    let shown = ["Wipe in preview-1002", "From the group", "Try again to approve"];
+    check(&tab.browser.text().await, &shown, &["preview-1001", "preview-1003", "Select:"]);
+    sign_in_beside(&mut tab.browser, "alice").await;
+    tab.follow("main button.main").await;
+    assert_eq!(verdicts(&site).await, all(Decision::Approve, &ids[1..2]));
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn titles_of_a_full_group_fit_into_its_form() {
+    let mut tab = Tab::new(json!({})).await;
+    let site = OidcInbox::with_policy(POLICY).await;
+    request_previews(&site, 250).await;
+    let tick_all = "for (const box of document.querySelectorAll('[type=checkbox]')) box.checked = true";
+
+    for (selection, button) in [(tick_all, "button[value=deny]"), ("null", ".deny-all")] {
+        tab.log_in(&site, GROUP).await;
+        tab.evaluate(selection).await;
+        tab.set_denial_open(true).await;
+        // Each of these characters takes nine bytes in a form.
+        tab.browser.run("await page.fill('#reason', '語'.repeat(2000))").await;
+
+        site.database.execute("DELETE FROM approval_authority.sessions").await;
+        tab.follow(button).await;
+
+        let text = tab.browser.text().await;
+        check(&text, &["230 more", "Try again to deny 250 requests"], &[]);
+        assert_eq!(text.matches("Wipe in preview-").count(), 20, "{text}");
+    }
+}
