@@ -65,6 +65,15 @@ function reasonToStay(main, response, page) {
     return "Your sign-in has expired. When you send this form, you can sign in again without losing it.";
 }
 
+// A form that is offered again never changes. It only gets a notice, below it so that its button does not move.
+function noteClosedRequest(main) {
+  if (main.querySelector(".notice.closed")) return;
+  const note = Object.assign(notice("A request in this form is no longer pending. "), { className: "notice closed" });
+  const link = { href: main.dataset.url, target: "_blank", textContent: "See what happened" };
+  note.append(Object.assign(document.createElement("a"), link), " (in a new tab)");
+  main.querySelector("form").after(note);
+}
+
 // Fetches the page again, and replaces its content if that has changed.
 async function update() {
   const response = await fetch(document.querySelector("main").dataset.url ?? url ?? location.href).catch(() => null);
@@ -81,6 +90,11 @@ async function update() {
   if (next?.dataset.refreshes === "banner") return;
 
   const main = document.querySelector("main");
+  if (main.dataset.refreshes === "notice") {
+    if ("closed" in next.dataset) noteClosedRequest(main);
+    return;
+  }
+
   main.querySelector(".stays")?.remove();
   const reason = reasonToStay(main, response, page);
   if (reason) {
@@ -114,7 +128,7 @@ function refresh() {
   return waiting;
 }
 
-const { changes, remembers, waits, url } = document.querySelector("main").dataset;
+const { changes, refreshes, remembers, waits, url } = document.querySelector("main").dataset;
 // The list changes only when the user asks, because a row that moves just before a tap could cause
 // the wrong decision.
 const isList = waits !== undefined;
@@ -254,8 +268,9 @@ if (currentRow)
   queue.scrollTop =
     currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
 
-// The response to a form has the form's URL, which cannot be fetched.
-if (changes || remembers !== undefined)
+// The response to a form has the form's URL, which cannot be fetched. A form that is offered again keeps that URL,
+// so that a reload sends it again.
+if ((changes && refreshes !== "notice") || remembers !== undefined)
   saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
 enhance();
 localise(document);

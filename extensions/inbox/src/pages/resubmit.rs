@@ -55,6 +55,28 @@ struct ResubmitPage {
     summary: Option<String>,
     /// Whether the button opens the passkey prompt, as the original form's did.
     needs_passkey: bool,
+    watched: Option<WatchedRequests>,
+}
+
+/// How `inbox.js` notices that a request of the form is no longer pending.
+struct WatchedRequests {
+    changes: String,
+    /// The page with exactly these requests, which has `data-closed` if one is not pending.
+    page: String,
+}
+
+impl WatchedRequests {
+    /// `None` unless the form is a decision, the person has an inbox, and one page shows all of the
+    /// form's requests.
+    fn of(form: &DecisionForm, layout: &Layout) -> Option<Self> {
+        let namespace = form.namespace.parse().ok()?;
+        let ids = selected_ids(form);
+        let has_page = (1..=MAX_REVIEW_REQUESTS).contains(&ids.len());
+        if form.button.is_none() || layout.waiting.is_empty() || !has_page {
+            return None;
+        }
+        Some(Self { changes: link("/changes", &namespace, &[]), page: page_of(&namespace, &ids) })
+    }
 }
 
 /// Reads a request's form for the handler, and shows it again if the request can be retried.
@@ -112,6 +134,7 @@ fn render_page(problem: Problem, path: String, raw: &RawFields) -> Response {
         titles: raw.values("title").into_iter().map(Cow::into_owned).collect(),
         summary: raw.values("summary").pop().map(Cow::into_owned),
         reason: reasons.into_iter().next().map(|(_, reason)| reason),
+        watched: WatchedRequests::of(&form, &layout),
         layout,
         text,
         next,
@@ -149,13 +172,14 @@ fn page_of_form(path: &str, form: &DecisionForm, raw: &RawFields) -> String {
         return link("/stop", &namespace, &[]);
     }
 
-    let ids: Vec<Uuid> = form
-        .selected()
-        .iter()
-        .filter_map(|value| Uuid::try_parse(value.split(' ').next()?).ok())
-        .collect();
+    let ids = selected_ids(form);
     match ids.len() {
         1..=MAX_REVIEW_REQUESTS => page_of(&namespace, &ids),
         _ => link("/", &namespace, &[]),
     }
+}
+
+fn selected_ids(form: &DecisionForm) -> Vec<Uuid> {
+    let values = form.selected().iter();
+    values.filter_map(|value| Uuid::try_parse(value.split(' ').next()?).ok()).collect()
 }

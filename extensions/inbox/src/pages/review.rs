@@ -160,6 +160,11 @@ impl ReviewPage {
         entries.filter(|entry| self.queue.is_unusual(&entry.card.id)).collect()
     }
 
+    /// Whether one of the requests is no longer pending.
+    fn has_closed(&self) -> bool {
+        self.left_out.iter().any(|(entry, _)| !entry.card.is_pending)
+    }
+
     /// Lays out requests until the page is full.
     fn add_requests(
         &mut self,

@@ -211,6 +211,42 @@ async fn denial_survives_the_end_of_a_fresh_login() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
+async fn form_that_is_offered_again_notices_a_colleagues_decision() {
+    const NOTICE: &str = "no longer pending";
+    let deny = "await page.press('button[value=deny]', 'Enter')";
+    let read_form = "return await page.locator('main form')
+        .evaluate((form) => [form.outerHTML, form.elements.reason.value])";
+
+    for is_review in [false, true] {
+        let mut alice = Browser::new(PHONE).await;
+        let site = OidcInbox::with_policy("[actions.wipe]\nconfirm = 'login'").await;
+        let ids = request_previews(&site, 2).await;
+        let first = format!("/approvals/{}", ids[0]);
+        let review = format!("/review?approval={}&approval={}", ids[0], ids[1]);
+        site.log_in(&mut alice, "alice", if is_review { &review } else { &first }).await;
+        alice.start_denial("not now").await;
+        let age =
+            "UPDATE approval_authority.sessions SET login_time = login_time - interval '6 minutes'";
+        site.database.execute(age).await;
+        alice.run(deny).await;
+        alice.see("Your denial was not recorded").await;
+        alice.run("await page.fill('#reason', 'not today')").await;
+        let form = alice.run(read_form).await;
+
+        let mut bob = Browser::new(PHONE).await;
+        site.log_in(&mut bob, "bob", &first).await;
+        bob.start_denial("never").await;
+        check(&alice.text().await, &[], &[NOTICE]);
+        bob.run(deny).await;
+
+        alice.see(NOTICE).await;
+        assert_eq!(alice.run(read_form).await, form);
+        alice.check().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
 async fn overtaken_objection_is_not_offered_as_the_reason_to_lift_a_denial() {
     let mut tab = Tab::new(without_script()).await;
     let site = OidcInbox::with_policy(POLICY).await;
@@ -265,7 +301,8 @@ async fn titles_of_a_full_group_fit_into_its_form() {
     let mut tab = Tab::new(json!({})).await;
     let site = OidcInbox::with_policy(POLICY).await;
     request_previews(&site, 250).await;
-    let tick_all = "for (const box of document.querySelectorAll('[type=checkbox]')) box.checked = true";
+    let tick_all =
+        "for (const box of document.querySelectorAll('[type=checkbox]')) box.checked = true";
 
     for (selection, button) in [(tick_all, "button[value=deny]"), ("null", ".deny-all")] {
         tab.log_in(&site, GROUP).await;
