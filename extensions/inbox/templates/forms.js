@@ -209,8 +209,9 @@ function titlesOf(boxes) {
   return rest > 0 ? [...titles, `${rest} more`] : titles;
 }
 
-// A group's form names the requests that it decides, because without a session the server cannot read them for the
-// page that offers the form again. Hidden fields for all rows would exceed the limit.
+// A group's form names the requests that it decides, because without a session the server cannot
+// read them for the page that offers the form again. Hidden fields for all rows would exceed the
+// limit.
 addEventListener("submit", ({ target: form, submitter }) => {
   if (!(form instanceof HTMLFormElement && form.matches(".selection[method=post]"))) return;
   for (const earlier of form.querySelectorAll(".chosen-title")) earlier.remove();

@@ -65,7 +65,8 @@ function reasonToStay(main, response, page) {
     return "Your sign-in has expired. When you send this form, you can sign in again without losing it.";
 }
 
-// A form that is offered again never changes. It only gets a notice, below it so that its button does not move.
+// A form that is offered again never changes. It only gets a notice, below it so that its button
+// does not move.
 function noteClosedRequest(main) {
   if (main.querySelector(".notice.closed")) return;
   const note = Object.assign(notice("A request in this form is no longer pending. "), { className: "notice closed" });
@@ -268,8 +269,8 @@ if (currentRow)
   queue.scrollTop =
     currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
 
-// The response to a form has the form's URL, which cannot be fetched. A form that is offered again keeps that URL,
-// so that a reload sends it again.
+// The response to a form has the form's URL, which cannot be fetched. A form that is offered again
+// keeps that URL, so that a reload sends it again.
 if ((changes && refreshes !== "notice") || remembers !== undefined)
   saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
 enhance();
