@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use approval_api::escape::quoted;
 use approval_client::proto::{ErrorReason, Stop as Stopped, StopRequest, StopResponse};
+use approval_core::approval::stop::EVERYWHERE;
 use approval_display::{
     self as display, MATCHES_NOBODY, NOT_CHECKED, StopScope,
     quorum::any_of,
@@ -56,6 +57,13 @@ pub struct Stop {
 
 impl Stop {
     pub(crate) async fn run(self) -> Result<(), CommandFailure> {
+        // The API reads this id as the whole namespace, so it cannot be tried as typed.
+        if self.workspace.as_deref() == Some(EVERYWHERE) {
+            let why = "nothing was stopped, because * is not the id of one workspace; to stop \
+                       every workspace, leave out --workspace";
+            return Err(CommandFailure::new(Exit::Usage, why));
+        }
+
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;

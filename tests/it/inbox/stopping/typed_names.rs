@@ -218,6 +218,17 @@ async fn blank_name_stops_nothing() {
 }
 
 #[tokio::test]
+async fn terminal_refuses_the_wildcard_as_a_workspace() {
+    let site = start().await;
+
+    let ran = run_stop(&Person::of("alice", site.process.address), "workspace", "*").await;
+
+    assert_eq!(ran.code, Some(2), "{ran:?}");
+    check(&ran.err, &["nothing was stopped", "leave out --workspace"], &[]);
+    assert_eq!(active_stops(&site).await, []);
+}
+
+#[tokio::test]
 async fn refused_workspace_is_corrected_within_the_role() {
     let site = start_with_users().await;
     site.process.caller("admin").await.put_tree(&[("tree", ""), ("branch", "tree")]).await;
