@@ -187,6 +187,27 @@ async fn result_says_in_its_headline_that_the_name_was_not_checked() {
 }
 
 #[tokio::test]
+async fn preview_and_terminal_say_that_the_name_was_not_checked() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+    // Creating a stop reads this table too, but only the search for a name reads this column.
+    let break_search = "ALTER TABLE approval_authority.budget_uses RENAME principal TO hidden";
+    site.database.execute(break_search).await;
+
+    let page = olga.read(&preview("requester", "Everyone")).await;
+    let ran = run_stop(&Person::of("alice", site.process.address), "requester", "Everyone").await;
+
+    check(
+        &page,
+        &["action=\"/stop\"", "It is unknown whether this matches anybody"],
+        &["matches nobody"],
+    );
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert!(ran.out.starts_with("stopped, but not checked"), "{ran:?}");
+    assert_eq!(active_stops(&site).await, [(String::new(), "Everyone".to_owned())]);
+}
+
+#[tokio::test]
 async fn banner_says_that_the_name_was_not_checked() {
     let site = start_with_users().await;
     let olga = Reader::new(&site, "olga", &["on-call"]).await;
