@@ -338,12 +338,14 @@ mod tests {
     }
 
     #[test]
-    fn remaining_approvers_exclude_the_requester_and_other_workspaces() {
+    fn remaining_approvers_exclude_the_requester_stoppers_and_other_workspaces() {
         let elsewhere = "[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\n\
             workspaces = [\"other\"]\nactions = [\"*\"]";
+        let stopper = "[[bindings]]\nrole = \"stopper\"\nprincipals = [\"corp:olga\"]\n\
+            groups = [\"corp:on-call\"]\nworkspaces = [\"*\"]";
         let policy = policy(
             "principals = [\"corp:alice\", \"corp:bob\"]\ngroups = [\"corp:sre\"]",
-            elsewhere,
+            &format!("{elsewhere}\n{stopper}"),
         );
         let path = [WorkspaceId::parse("w1").unwrap()];
         let (principals, groups) = policy.remaining_approvers(&request("corp:alice"), &path);

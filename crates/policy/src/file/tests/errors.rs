@@ -213,7 +213,11 @@ fn too_few_approvers_for_the_quorum_is_an_error() {
     let two = r#"principals = ["corp:alice", "corp:bob"]
 actions = ["*"]"#;
     let error = "deploy: approvals_required is 3, but the number of named approvers is 2";
-    assert_error(&three_approvers_for_deploy(&[two]), 2, error);
+    let text = three_approvers_for_deploy(&[two]);
+    assert_error(&text, 2, error);
+
+    let stopper = "[[bindings]]\nrole = 'stopper'\nprincipals = ['corp:olga']\nworkspaces = ['*']";
+    assert_error(&(text + stopper), 2, error);
 }
 
 #[test]
