@@ -152,11 +152,12 @@ fn owner(path: &Path) -> Result<Option<User>> {
     for name in [DEDICATED_USER, "postgres"] {
         candidates.extend(User::from_name(name)?);
     }
-    choose_owner(candidates, path.join("data/PG_VERSION").exists()).map(Some)
+    choose_owner(candidates, path).map(Some)
 }
 
 /// The first suitable user. Existing data keeps its owner, who is the first candidate.
-fn choose_owner(candidates: Vec<User>, has_data: bool) -> Result<User> {
+fn choose_owner(candidates: Vec<User>, path: &Path) -> Result<User> {
+    let has_data = path.join("data/PG_VERSION").exists();
     for user in candidates.into_iter().filter(|user| !user.uid.is_root()) {
         if user.name != SHARED_USER {
             return Ok(user);
@@ -194,15 +195,24 @@ mod tests {
 
     #[test]
     fn new_database_never_belongs_to_nobody() {
+        let dir = tempfile::tempdir().unwrap();
+
         for names in [&["root"][..], &["nobody", "root"]] {
-            let error = choose_owner(users(names), false).unwrap_err().to_string();
+            let error = choose_owner(users(names), dir.path()).unwrap_err().to_string();
             assert!(error.ends_with("useradd --system --no-create-home approval-authority"));
         }
-        assert_eq!(choose_owner(users(&["nobody", "postgres"]), false).unwrap().name, "postgres");
+        let owner = choose_owner(users(&["nobody", "postgres"]), dir.path()).unwrap();
+        assert_eq!(owner.name, "postgres");
     }
 
     #[test]
     fn existing_database_keeps_its_owner() {
-        assert_eq!(choose_owner(users(&["nobody", "postgres"]), true).unwrap().name, "nobody");
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("data")).unwrap();
+        fs::write(dir.path().join("data/PG_VERSION"), "15\n").unwrap();
+
+        let owner = choose_owner(users(&["nobody", "postgres"]), dir.path()).unwrap();
+
+        assert_eq!(owner.name, "nobody");
     }
 }
