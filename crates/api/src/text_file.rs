@@ -27,6 +27,11 @@ pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
     }
 }
 
+/// Whether a file that starts with these bytes is read as UTF-16, so appending UTF-8 corrupts it.
+pub fn is_utf16(start: &[u8]) -> bool {
+    matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+}
+
 /// Decodes a PEM file, which may have been joined from several files. Parsers silently skip a
 /// section whose `BEGIN` doesn't start its line, as after a byte order mark or a missing newline.
 ///

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use toml_edit::Table;
 use uuid::Uuid;
 
-use super::edit::toml_text::string;
+use super::edit::{convert_to_utf8, toml_text::string};
 use crate::config::Config;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,8 +88,8 @@ pub(super) fn record(config: &Config, removals: Vec<Removal>) {
         && let Err(error) = append(file, &lines)
     {
         eprint!(
-            "warning: cannot write {}: {error}. Append these lines to database.removals_file, or a \
-             restore will undo the change:\n{lines}",
+            "warning: cannot write {}: {error:#}. Append these lines to database.removals_file, or \
+             a restore will undo the change:\n{lines}",
             file.display()
         );
     }
@@ -120,7 +120,16 @@ fn append(path: &Path, lines: &str) -> Result<()> {
     let dir = File::open(path.parent().unwrap_or(&path))?;
     let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
     file.lock()?;
+    // Another command may have converted the file while this one waited for the lock.
+    if file.metadata()?.ino() != fs::metadata(&path)?.ino() {
+        return append(&path, lines);
+    }
     let old = fs::read(&path)?;
+    if text_file::is_utf16(&old) {
+        convert_to_utf8(&path).context("it is UTF-16, and must first be saved as UTF-8")?;
+        return append(&path, lines);
+    }
+
     let mut text = String::new();
     match old.last() {
         // After `sudo`, the directory's owner must still be able to append. Only root can do this.
@@ -164,5 +173,36 @@ mod tests {
         let text = fs::read_to_string(&file).unwrap();
         fs::write(&file, text.split_once('\n').unwrap().1).unwrap();
         assert_eq!(read(&file).unwrap()[0].removal, Removal::Passkey { id: Uuid::max() });
+    }
+
+    #[test]
+    fn record_in_utf16_keeps_its_old_and_new_removals() {
+        for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+            let dir = tempfile::tempdir().unwrap();
+            let file = dir.path().join("removals.jsonl");
+            let old = format!("\u{feff}{}", to_lines(vec![Removal::Start])).replace('\n', "\r\n");
+            fs::write(&file, old.encode_utf16().flat_map(encode).collect::<Vec<u8>>()).unwrap();
+            let mode = fs::metadata(&file).unwrap().mode();
+
+            append(&file, &to_lines(vec![Removal::Passkey { id: Uuid::max() }])).unwrap();
+
+            let records = read(&file).unwrap();
+            let removals: Vec<Removal> = records.into_iter().map(|one| one.removal).collect();
+            assert_eq!(removals, [Removal::Start, Removal::Passkey { id: Uuid::max() }]);
+            assert_eq!(fs::metadata(&file).unwrap().mode(), mode);
+        }
+    }
+
+    #[test]
+    fn record_in_malformed_utf16_is_not_changed() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("removals.jsonl");
+        let torn = b"\xff\xfe{\0t";
+        fs::write(&file, torn).unwrap();
+
+        let error = append(&file, &to_lines(vec![Removal::Start])).unwrap_err();
+
+        assert!(error.to_string().contains("it is UTF-16"), "{error}");
+        assert_eq!(fs::read(&file).unwrap(), torn);
     }
 }

@@ -77,6 +77,16 @@ fn private_file_beside(path: &Path, text: &str, owner: &Metadata) -> io::Result<
     Ok(file)
 }
 
+/// Replaces a file with its text in UTF-8. The caller must hold the file's lock.
+pub(super) fn convert_to_utf8(path: &Path) -> io::Result<()> {
+    let path = fs::canonicalize(path)?;
+    let metadata = fs::metadata(&path)?;
+    let file = private_file_beside(&path, &text_file::read(&path)?, &metadata)?;
+    file.as_file().set_permissions(metadata.permissions())?;
+    file.persist(&path).map_err(|failure| failure.error)?;
+    File::open(path.parent().unwrap_or(&path))?.sync_all()
+}
+
 /// Replaces no file if any of them has changed since it was read.
 pub(super) fn apply(edits: Vec<Edit>) -> Result<()> {
     LockedEdits::new(edits)?.apply()
