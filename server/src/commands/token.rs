@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use approval_command::files::write_private;
 use approval_engine::auth::tokens;
 
-use super::edit::append_to_stdout;
+use super::edit::{append_to_stdout, stdout_appends_to_utf16};
 
 pub(super) fn new(subject: &str, groups: &[String], token_file: Option<&Path>) -> Result<()> {
     for name in [subject].into_iter().chain(groups.iter().map(String::as_str)) {
@@ -19,6 +19,10 @@ pub(super) fn new(subject: &str, groups: &[String], token_file: Option<&Path>) -
         if let Some(bare) = name.strip_prefix("tokens:") {
             bail!("{name:?}: omit \"tokens:\", as in {bare:?}");
         }
+    }
+
+    if stdout_appends_to_utf16()? {
+        bail!("cannot append the entry to a file in UTF-16; save the file as UTF-8 first");
     }
 
     let token = tokens::new_token();

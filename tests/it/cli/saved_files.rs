@@ -1,7 +1,9 @@
 //! Files as editors and shells really save them give the same result as clean ones.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Stdio};
 
+use approval_api::text_file;
+use approval_engine::auth::tokens::Tokens;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -11,8 +13,8 @@ use crate::{
     fixture::Fixture,
     harness::request_with,
     hook::{call, hook},
-    program::{Person, bare, run},
-    server::{Process, policy_text, write_deployment},
+    program::{Person, bare, bare_server, run},
+    server::{Process, policy_text, tokens_text, write_deployment},
 };
 
 type Save = fn(&str) -> Vec<u8>;
@@ -82,6 +84,29 @@ async fn hook_is_installed_into_settings_in_every_form() {
         let saved: Value = serde_json::from_slice(&fs::read(&settings).unwrap()).unwrap();
         assert_eq!(saved["model"], "Zoë", "{name}");
         assert!(saved["hooks"]["PreToolUse"].is_array(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn new_token_is_appended_in_every_form_except_utf16() {
+    for (name, form) in FORMS {
+        let dir = TempDir::new().unwrap();
+        let tokens = dir.path().join("tokens.toml");
+        let old = form(&tokens_text());
+        fs::write(&tokens, &old).unwrap();
+
+        let mut new = bare_server(&["token", "new", "newcomer", "--token-file", "new.token"]);
+        new.current_dir(dir.path()).stderr(Stdio::piped());
+        new.stdout(fs::File::options().append(true).open(&tokens).unwrap());
+        let output = new.spawn().unwrap().wait_with_output().await.unwrap();
+
+        let is_refused = name == "PowerShell's >";
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(i32::from(is_refused)), "{name}: {error}");
+        assert_eq!(error.contains("save the file as UTF-8"), is_refused, "{name}: {error}");
+        assert_eq!(fs::read(&tokens).unwrap() == old, is_refused, "{name}");
+        assert_eq!(dir.path().join("new.token").exists(), !is_refused, "{name}");
+        assert!(Tokens::parse(&text_file::read(&tokens).unwrap()).is_ok(), "{name}");
     }
 }
 

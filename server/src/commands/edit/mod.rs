@@ -3,7 +3,7 @@
 
 use std::{
     fs::{self, File, Metadata},
-    io::{self, Write},
+    io::{self, Read, Write},
     os::{
         fd::AsFd,
         unix::fs::{MetadataExt, fchown},
@@ -124,19 +124,36 @@ impl LockedEdits {
 /// Prints a line that the shell may append to a file which [`apply`] replaces. The shell opened it
 /// before this program started, so it may have been replaced already, and the line would be lost.
 pub(super) fn append_to_stdout(line: &str) -> Result<()> {
-    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let flags = OFlag::from_bits_truncate(fcntl(&file, FcntlArg::F_GETFL)?);
-    let is_appending = flags.contains(OFlag::O_APPEND) && file.metadata()?.is_file();
-    if is_appending {
+    let appended = appended_file()?;
+    if let Some(file) = &appended {
         file.lock()?;
     }
     print_line!("{line}");
-    if is_appending {
+    if let Some(file) = &appended {
         let is_replaced = file.metadata()?.nlink() == 0;
         file.unlock()?;
         ensure!(!is_replaced, "the entry is lost, because its file was replaced meanwhile");
     }
     Ok(())
+}
+
+/// Whether the shell appends the output to a file in UTF-16. `false` if that file is unreadable.
+pub(super) fn stdout_appends_to_utf16() -> Result<bool> {
+    if appended_file()?.is_none() {
+        return Ok(false);
+    }
+    // The shell has opened the file only for writing.
+    let mut start = [0; 2];
+    let read = File::open("/proc/self/fd/1").and_then(|mut file| file.read_exact(&mut start));
+    Ok(read.is_ok() && text_file::is_utf16(&start))
+}
+
+/// Standard output, if it is a file that was opened with `>>`.
+fn appended_file() -> Result<Option<File>> {
+    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let flags = OFlag::from_bits_truncate(fcntl(&file, FcntlArg::F_GETFL)?);
+    let is_appending = flags.contains(OFlag::O_APPEND) && file.metadata()?.is_file();
+    Ok(is_appending.then_some(file))
 }
 
 #[cfg(test)]
