@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use crate::{
     database::Database,
+    documents,
     edit::Edit,
     fixture::Fixture,
     harness::request_with,
@@ -107,6 +108,25 @@ async fn new_token_is_appended_in_every_form_except_utf16() {
         assert_eq!(fs::read(&tokens).unwrap() == old, is_refused, "{name}");
         assert_eq!(dir.path().join("new.token").exists(), !is_refused, "{name}");
         assert!(Tokens::parse(&text_file::read(&tokens).unwrap()).is_ok(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn receipt_verifies_in_every_form() {
+    let recorded = |file: &str| documents::read(&format!("tests/fixtures/0.1.0/{file}"));
+    let key = recorded("evidence.pub");
+
+    for (name, form) in FORMS {
+        let dir = TempDir::new().unwrap();
+        for file in ["receipt.json", "passkeys.json"] {
+            fs::write(dir.path().join(file), form(&recorded(file))).unwrap();
+        }
+
+        let mut verify = bare(&["verify", "receipt.json", "--key", key.trim()]);
+        verify.args(["--passkeys", "passkeys.json"]).current_dir(dir.path());
+        let verified = run(verify).await;
+
+        assert_eq!(verified.code, Some(0), "{name}: {verified:?}");
     }
 }
 

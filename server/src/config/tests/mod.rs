@@ -1,4 +1,5 @@
 use approval_ext_authz::Proxy;
+use aws_lc_rs::hmac;
 
 use super::*;
 
@@ -91,6 +92,23 @@ fn a_policy_that_hides_values_needs_a_key() {
         std::fs::write(&file, format!("{key}\n")).unwrap();
         assert_eq!(Proxy::read(&proxy).is_ok(), is_long, "{key}");
     }
+}
+
+/// Another key would change the hashes of hidden values, so retries would miss their approvals.
+#[test]
+fn redaction_key_keeps_its_byte_order_mark_but_not_its_line_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("key");
+    let proxy = ProxyConfig { redaction_key_file: Some(file.clone()), ..ProxyConfig::default() };
+    let signature = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        let key = Proxy::read(&proxy).unwrap().requests.redaction_key.unwrap();
+        hmac::sign(&key, b"a hidden value").as_ref().to_vec()
+    };
+    let key = "x".repeat(32);
+
+    assert_ne!(signature(&format!("\u{feff}{key}")), signature(&key));
+    assert_eq!(signature(&format!("{key}\r\n")), signature(&key));
 }
 
 #[test]

@@ -6,7 +6,12 @@ use approval_client::{Builder, Error, Gate};
 use tokio::{io::AsyncReadExt, net::TcpListener, time::timeout};
 
 use super::{call_error, operation, pending};
-use crate::{certificates::Authority, database::Database, program::Token, server::ServerBuilder};
+use crate::{
+    certificates::Authority,
+    database::Database,
+    program::{Token, bare, run},
+    server::ServerBuilder,
+};
 
 const SERVER_NAME: &str = "approvals.test";
 
@@ -41,6 +46,32 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
         let untrusted = untrusted.deadline(Duration::from_secs(2));
         let error = call_error(ask(untrusted.token_file(token.path())).await);
         assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn ca_is_trusted_after_a_byte_order_mark_or_a_missing_newline() {
+    let database = Database::new().await;
+    let authority = Authority::new("servers");
+    let other = Authority::new("others");
+    let shown = authority.certify(&["localhost"]);
+    let requester = ("requester", "backend.test");
+    let server =
+        ServerBuilder::new(&database.url).certificates(&shown, &other, requester).spawn().await;
+    let url = format!("https://localhost:{}", server.address.port());
+    let token = Token::of("backend");
+
+    let ca = authority.pem();
+    for bundle in [format!("\u{feff}{ca}"), format!("{}{ca}", other.pem().trim_end())] {
+        let builder = Gate::builder(&url).ca_certificates(&bundle).token_file(token.path());
+        let gate = builder.deadline(Duration::from_secs(30)).connect().await.unwrap();
+        pending(gate.require(operation("w1")).await);
+
+        server.write("bundle.pem", &bundle);
+        let mut require = bare(&["require", "w1", "delete_workspace", "--server", &url]);
+        require.arg("--ca").arg(server.file("bundle.pem")).arg("--token-file").arg(token.path());
+        let held = run(require).await;
+        assert_eq!(held.code, Some(3), "{bundle}: {held:?}");
     }
 }
 
