@@ -25,6 +25,7 @@ use approval_service::{
     transport::limits::Limits,
     urls::PublicUrl,
 };
+use approval_store::{Store, StoreConfig};
 use jiff::SignedDuration;
 use tempfile::TempDir;
 use tokio::{
@@ -89,6 +90,7 @@ pub struct ServerBuilder {
     policy: String,
     tokens: String,
     limits: Option<Limits>,
+    pool_size: Option<usize>,
     issuers: Option<Issuers>,
     has_inbox: bool,
     is_failover_synchronous: bool,
@@ -132,6 +134,11 @@ impl ServerBuilder {
     /// For `start`. The default is [`LIMITS`].
     pub fn limits(self, limits: Limits) -> Self {
         Self { limits: Some(limits), ..self }
+    }
+
+    /// For `start`: sets `database.pool_size`.
+    pub fn pool_size(self, pool_size: usize) -> Self {
+        Self { pool_size: Some(pool_size), ..self }
     }
 
     /// For `start`.
@@ -220,6 +227,9 @@ impl ServerBuilder {
         let (sender, receiver) = watch::channel(access);
         let limits = self.limits.unwrap_or(LIMITS);
         let mut settings = Settings { limits, ..settings(&self.url, receiver) };
+        if let Some(pool_size) = self.pool_size {
+            settings.store = Store::new(&StoreConfig::new(self.url.clone(), pool_size)).unwrap();
+        }
         if self.is_failover_synchronous {
             settings.store = settings.store.with_synchronous_failover();
         }
@@ -245,6 +255,7 @@ impl ServerBuilder {
     /// Runs `serve`, and waits until it listens.
     pub async fn spawn(self) -> Process {
         let needs_start = self.limits.is_some()
+            || self.pool_size.is_some()
             || self.issuers.is_some()
             || self.has_inbox
             || !self.notify.is_empty();

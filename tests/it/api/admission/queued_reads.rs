@@ -128,3 +128,16 @@ async fn share_of_reads_shrinks_while_others_fill_the_server() {
 
     assert_read_is_refused(&fixture.alice).await;
 }
+
+#[tokio::test]
+async fn pool_of_32_gives_a_principal_8_reads_at_once() {
+    let fixture = Fixture::start_with(|server| server.pool_size(32)).await;
+    let turns = AliceTurns(fixture.server.service().await);
+
+    let mut held = turns.hold(&[Limit::Reads]).await;
+    assert_eq!(held.len(), 8);
+
+    let ninth = queue_reads(&fixture.alice, &turns, 1).await;
+    drop(held.pop());
+    assert_eq!(ninth.join_all().await, [0]);
+}
