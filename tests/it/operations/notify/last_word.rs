@@ -9,9 +9,11 @@ use fastrand::Rng;
 use super::{Receiver, slack_app::channel_config};
 use crate::{
     announcements::Announcer,
+    edit::{Edit, inline},
     harness::request,
     notify::{Endpoint, SHORT_DELAYS},
     rng::seeded_rng,
+    server::policy_text,
     slack::{CHANNEL, Fault, Slack},
 };
 
@@ -27,12 +29,30 @@ const DELAYS: Delays = Delays {
     ..SHORT_DELAYS
 };
 
+/// Under [`policy`], an approval expires after one step of the clock, and a request after two.
+const CLOCK_STEP_MINUTES: u32 = 11;
+
+const OVERDUE: &str = "SELECT count(*) FROM approval_authority.approvals
+    WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
+
+fn policy() -> String {
+    policy_text()
+        .set("defaults.approved_ttl", "10m")
+        .set("defaults.pending_ttl", "20m")
+        .set("defaults.escalate_after", inline("[]"))
+}
+
 /// Takes a request to one of its next stages, if it has any.
 async fn advance(team: &Announcer, approval: &Approval, rng: &mut Rng) {
     let id = &approval.id;
     match (approval.state(), approval.result(), rng.u8(..8)) {
         (ApprovalState::Pending | ApprovalState::Approved, _, 0) => {
             team.backend.withdraw(id).await.unwrap();
+        }
+        (ApprovalState::Pending | ApprovalState::Approved, _, 3) => {
+            let stop_id = team.alice.stop(&approval.workspace_id, "").await.unwrap();
+            team.database.until_swept().await;
+            team.alice.resume(&stop_id).await.unwrap();
         }
         (ApprovalState::Pending, _, 1) => drop(team.alice.deny(id).await),
         (ApprovalState::Pending, ..) => drop(team.alice.approve(id).await),
@@ -51,6 +71,7 @@ async fn advance(team: &Announcer, approval: &Approval, rng: &mut Rng) {
 
 /// The headings that are true of a request.
 fn true_headings(approval: &Approval) -> &'static [&'static str] {
+    let was_approved = approval.decide_time.is_some();
     match (approval.state(), approval.result()) {
         (ApprovalState::Pending, _) => &["Approval requested", "Approval needed", "Requests"],
         (ApprovalState::Approved, _) => &["Approved"],
@@ -59,10 +80,16 @@ fn true_headings(approval: &Approval) -> &'static [&'static str] {
         (_, OperationResult::Unknown) => &["Result unknown"],
         (_, OperationResult::Succeeded) => &["Approved", "Approved and used", "Succeeded"],
         (ApprovalState::Consumed, _) => &["Approved", "Approved and used"],
-        _ if approval.decide_time.is_some() => {
-            &["Nothing ran (approval withdrawn)", "Nothing ran (approval revoked)"]
+        (ApprovalState::Revoked, _) => &["Nothing ran (approval revoked)"],
+        (ApprovalState::Withdrawn, _) if was_approved => &["Nothing ran (approval withdrawn)"],
+        (ApprovalState::Withdrawn, _) => &["Withdrawn"],
+        (ApprovalState::Expired, _) if was_approved => &["Nothing ran (approval expired)"],
+        (ApprovalState::Expired, _) => &["Expired"],
+        (ApprovalState::Cancelled, _) if was_approved => {
+            &["Nothing ran (approval cancelled by a stop)"]
         }
-        _ => &["Withdrawn"],
+        (ApprovalState::Cancelled, _) => &["Cancelled by a stop"],
+        (ApprovalState::Unspecified, _) => &[],
     }
 }
 
@@ -91,11 +118,12 @@ async fn last_word_about_each_request_is_true() {
     let mut webhook = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", webhook.address), "");
     let config = format!("{}{}", endpoint.config, channel_config(&slack));
-    let mut team = Announcer::new(&config, DELAYS).await;
+    let mut team = Announcer::with_policy(&config, DELAYS, &policy()).await;
 
     let mut ids = Vec::new();
+    let mut minutes = 0;
     for _ in 0..STEPS {
-        match rng.u8(..16) {
+        match rng.u8(..17) {
             0 => team.kill().await,
             1 => team.drain().await,
             2 => {
@@ -111,6 +139,11 @@ async fn last_word_about_each_request_is_true() {
             7..=9 if ids.len() < REQUESTS => {
                 let workspace = format!("w{}", ids.len());
                 ids.push(team.backend.require_pending_id(&workspace, "delete_workspace").await);
+            }
+            10 => {
+                minutes += CLOCK_STEP_MINUTES;
+                team.database.set_clock_offset(&format!("{minutes} minutes")).await;
+                team.database.until_none(OVERDUE).await;
             }
             _ if ids.is_empty() => {}
             _ => {
