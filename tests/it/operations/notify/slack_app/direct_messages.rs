@@ -4,7 +4,7 @@ use approval_api::names::Namespace;
 use approval_client::proto::OperationResult;
 use serde_json::json;
 
-use super::{POST, direct_config, headings};
+use super::{POST, UPDATE, direct_config, headings, until_calls};
 use crate::{
     announcements::Announcer,
     edit::{Edit, inline},
@@ -18,6 +18,9 @@ use crate::{
 
 const SAM: &str = "U0SAM";
 const LOOKUP: &str = "users.lookupByEmail";
+
+const WAITING: &str = "An agent that acts for you is waiting for approval: Delete workspace w1";
+const DENIED: &str = "Denied: Delete workspace w1";
 
 const PEOPLE: &str = "[[people]]\nname = 'kim'\nprincipals = ['slack:U0KIM']\n";
 
@@ -58,6 +61,56 @@ async fn owner_reads_that_their_agent_is_waiting_and_how_that_ended() {
     let everything = format!("{:?}", slack.workspace().calls);
     assert!(!everything.contains("s3cret") && !everything.contains("alice"), "{everything}");
     assert!(slack.messages(CHANNEL).is_empty());
+}
+
+#[tokio::test]
+async fn reply_is_repeated_after_a_kill_during_its_post() {
+    for (fault, replies) in [(Fault::Hang, 1), (Fault::HangAfterEffect, 2)] {
+        let (mut team, slack) = start().await;
+        let id = ask_for(&team.backend, "sam@example.com", "w1").await;
+        team.until_settled().await;
+        slack.fail_once(POST, fault);
+        team.alice.deny(&id).await;
+        until_calls(&slack, POST, 2).await;
+        team.kill().await;
+
+        team.start().await;
+
+        assert_eq!(headings(&team, &slack, SAM).await, vec![DENIED; 1 + replies], "{fault:?}");
+        let messages = slack.messages(SAM);
+        for reply in &messages[1..] {
+            assert_eq!(reply.thread_ts.as_ref(), Some(&messages[0].ts), "{fault:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn reminder_sends_no_second_direct_message() {
+    let (team, slack) = start().await;
+    ask_for(&team.backend, "sam@example.com", "w1").await;
+    team.until_settled().await;
+
+    team.database.set_clock_offset("61 minutes").await;
+    let reminders = "SELECT count(*) FROM approval_authority.events WHERE type = 'ESCALATED'";
+    team.database.until_count(reminders, 1..).await;
+
+    assert_eq!(headings(&team, &slack, SAM).await, [WAITING]);
+}
+
+#[tokio::test]
+async fn direct_message_that_cannot_be_updated_gets_a_follow_up() {
+    for code in ["message_not_found", "edit_window_closed"] {
+        let (team, slack) = start().await;
+        slack.fail(UPDATE, Fault::Error(code));
+        let id = ask_for(&team.backend, "sam@example.com", "w1").await;
+        team.until_settled().await;
+
+        team.alice.deny(&id).await;
+
+        assert_eq!(headings(&team, &slack, SAM).await, [WAITING, DENIED], "{code}");
+        assert_eq!(slack.messages(SAM)[1].thread_ts, None, "{code}");
+        assert_eq!(slack.calls(UPDATE).len(), 1, "{code}");
+    }
 }
 
 #[tokio::test]
