@@ -11,10 +11,15 @@ use crate::{
     harness::{assert_error, request_with},
     notify::until_followed,
     poll::until_some,
-    slack::{CHANNEL, Slack},
+    slack::{CHANNEL, Message, Slack},
 };
 
 const TOKEN_FILES: &str = "token_file = \"slack-bot\"\napp_token_file = \"slack-app\"\n";
+
+/// Counts the buttons anywhere in a message's blocks.
+fn button_count(message: &Message) -> usize {
+    message.blocks.to_string().matches(r#""type":"button""#).count()
+}
 
 #[tokio::test]
 async fn large_refund_needs_two_people_wherever_they_sign_in() {
@@ -37,6 +42,7 @@ async fn large_refund_needs_two_people_wherever_they_sign_in() {
     let message =
         until_some("the request is announced", async || slack.messages(CHANNEL).pop()).await;
     let target = message.button("review").unwrap()["value"].as_str().unwrap();
+    assert_eq!(button_count(&message), 1, "{message:?}");
     let dialog = slack.review("U0PRIYA01", target).await;
     assert!(dialog.text().contains(&company.url(&format!("/approvals/{id}"))), "{}", dialog.text());
     slack.approve(&dialog).await;
@@ -49,5 +55,11 @@ async fn large_refund_needs_two_people_wherever_they_sign_in() {
     assert_eq!(company.support_agent.state(&id).await, ApprovalState::Pending);
 
     slack.approve(&slack.review("U0TOMAS01", target).await).await;
+    let approved = until_some("the message shows the approval", async || {
+        let mut messages = slack.messages(CHANNEL).into_iter();
+        messages.find(|one| one.ts == message.ts && one.text.starts_with("`Approved: "))
+    })
+    .await;
+    assert_eq!(button_count(&approved), 0, "{approved:?}");
     assert_eq!(company.support_agent.require_approved(call).await.id, id);
 }
