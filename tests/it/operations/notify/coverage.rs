@@ -2,11 +2,12 @@
 
 use approval_notify::COVERAGE_ENDPOINT;
 
-use super::Receiver;
+use super::{Receiver, slack_app::direct_config};
 use crate::{
     fixture::Fixture,
     metrics::{numbers, until_page},
     notify::{Endpoint, until_followed},
+    slack::Slack,
 };
 
 const UNCOVERED: &str = "approval_authority_notify_uncovered_requests_total";
@@ -15,7 +16,10 @@ const UNCOVERED: &str = "approval_authority_notify_uncovered_requests_total";
 async fn request_that_reaches_no_chat_is_logged_and_counted_by_one_server() {
     let chat = Receiver::new().await;
     let url = format!("http://{}/x", chat.address);
-    let endpoint = Endpoint::new("team", "slack", &url, "workspaces = ['team']");
+    let mut endpoint = Endpoint::new("team", "slack", &url, "workspaces = ['team']");
+    // It selects every workspace, but direct messages ask nobody to decide.
+    let slack = Slack::start();
+    endpoint.config += &direct_config(&slack);
     let Fixture { database, mut server, backend, admin, .. } = endpoint.spawn().await;
     until_followed(&database, COVERAGE_ENDPOINT).await;
     let mut second = endpoint.server(&database.url).await;

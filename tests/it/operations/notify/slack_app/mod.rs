@@ -31,7 +31,7 @@ pub(super) fn channel_config(slack: &Slack) -> String {
     config(slack, "payments", &format!("channel = '{CHANNEL}'"))
 }
 
-fn direct_config(slack: &Slack) -> String {
+pub(super) fn direct_config(slack: &Slack) -> String {
     config(slack, "owners", "direct_messages = true")
 }
 
