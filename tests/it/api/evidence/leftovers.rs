@@ -26,9 +26,19 @@ const DAY: SignedDuration = SignedDuration::from_hours(24);
 const UNSWEPT: &str = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
 
 /// Each text of a tenant is its name, a hyphen, and one of these.
-const TEXTS: [&str; 11] = [
-    "user", "order", "reason", "verdict", "lift", "suspect", "incident", "resume", "intruder",
-    "breach", "display",
+const TEXTS: [&str; 12] = [
+    "user",
+    "order",
+    "reason",
+    "verdict",
+    "lift",
+    "suspect",
+    "incident",
+    "resume",
+    "intruder",
+    "breach",
+    "display",
+    "recipient",
 ];
 
 fn policy() -> String {
@@ -114,6 +124,19 @@ async fn add_traffic(database: &Database, tenant: &str) {
         .unwrap();
 }
 
+/// Gives a tenant a direct message that has outlived its approval, as after retention.
+async fn add_direct_message(database: &Database, tenant: &str) {
+    let insert = format!(
+        "INSERT INTO approval_authority.endpoints (name, holder, lease_end, create_time)
+        VALUES ('owners', gen_random_uuid(), now(), now()) ON CONFLICT DO NOTHING;
+        INSERT INTO approval_authority.announcements (endpoint, namespace, approval_id, revision,
+            stage, end_time, shown_revision, shown_stage, recipient, sequence_ids)
+        VALUES ('owners', '{tenant}', gen_random_uuid(), 1,
+            'DENIED', now(), 1, 'DENIED', '{tenant}-recipient', '{{}}')"
+    );
+    database.execute(&insert).await;
+}
+
 async fn strings(database: &Database, query: &str) -> Vec<String> {
     let rows = database.connect().await.query(query, &[]).await.unwrap();
     rows.iter().map(|row| row.get(0)).collect()
@@ -121,11 +144,10 @@ async fn strings(database: &Database, query: &str) -> Vec<String> {
 
 /// Fails for a new table with tenants' rows, until this test fills it too.
 async fn assert_every_table_is_filled(database: &Database, tenant: &str) {
-    // A cursor is only a position. Announcements have no text, and the Slack app's tests erase
-    // them.
+    // A cursor is only a position.
     let tables = "SELECT table_name::text FROM information_schema.columns
         WHERE table_schema = 'approval_authority' AND column_name = 'namespace'
-            AND table_name NOT IN ('endpoint_cursors', 'announcements')";
+            AND table_name <> 'endpoint_cursors'";
     for table in strings(database, tables).await {
         let rows =
             format!("SELECT count(*) FROM approval_authority.{table} WHERE namespace = '{tenant}'");
@@ -141,6 +163,7 @@ async fn prune_after(database: &Database, interval: &str) {
         store.prune_log(&namespace, DAY).await.unwrap();
     }
     store.delete_old_request_groups(DAY).await.unwrap();
+    store.delete_old_announcements().await.unwrap();
 }
 
 impl SigningDeployment {
@@ -176,6 +199,7 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
         add_requests(&server, tenant).await;
         add_stops(&server, tenant).await;
         add_traffic(database, tenant).await;
+        add_direct_message(database, tenant).await;
     }
     database.until_none(UNSWEPT).await;
     site.assert_all_logs_verify().await;
@@ -202,7 +226,10 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
 
     prune_after(database, "9 days").await;
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
-    assert_eq!(site.texts_of("quiet").await, ["user", "intruder", "breach", "display"]);
+    assert_eq!(
+        site.texts_of("quiet").await,
+        ["user", "intruder", "breach", "display", "recipient"]
+    );
     assert_eq!(site.stored_among(&approvers).await, ["tokens:bob"], "he lifted the denial");
     assert_eq!(database.store().logs_to_prune(DAY).await.unwrap(), [], "nothing is due yet");
     site.assert_all_logs_verify().await;
