@@ -13,7 +13,7 @@ use crate::{
     edit::Edit,
     notify::{Endpoint, SHORT_DELAYS},
     requests::{delete_workspace, for_person, with_reason},
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,
 };
 
@@ -322,10 +322,17 @@ async fn announcement_is_deleted_thirty_days_after_its_request_has_ended() {
     team.alice.deny(&team.announce("denied").await).await;
     team.announce("expires-in-a-day").await;
     team.drain().await;
+    // The gate has `retention.events`, and would delete the last row too.
+    let Announcer { database, gate, .. } = team;
+    gate.drain().await;
 
-    for (offset, expected) in [("719 hours", 2), ("721 hours", 1), ("745 hours", 0)] {
-        team.database.set_clock_offset(offset).await;
-        team.database.store().delete_old_announcements().await.unwrap();
-        assert_eq!(team.database.count(ROWS).await, expected, "{offset}");
+    for (offset, expected) in [("719 hours", 2), ("721 hours", 1), ("743 hours", 1)] {
+        database.set_clock_offset(offset).await;
+        database.store().delete_old_announcements().await.unwrap();
+        assert_eq!(database.count(ROWS).await, expected, "{offset}");
     }
+
+    database.set_clock_offset("745 hours").await;
+    let _without_retention = ServerBuilder::new(&database.url).spawn().await;
+    database.until_none(ROWS).await;
 }
