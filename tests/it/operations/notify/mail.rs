@@ -107,6 +107,24 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn mail_gets_no_follow_ups() {
+    let mut site = MailingServer::new(&["alice@example.com"]).await;
+    let backend = site.server.caller("backend").await;
+    let denied = backend.require_pending_id("w1", "delete_workspace").await;
+    site.mail.next().await;
+
+    site.server.caller("alice").await.deny(&denied).await;
+    // An unrelated request, so that none of its notices mentions the denial.
+    site.server.caller("backend-2").await.require_pending_id("w2", "secret_write").await;
+
+    let received = site.mail.next().await;
+    assert_eq!(received["subject"], "Approval requested: Write a secret in w2");
+    let text = received["mail"].as_str().unwrap();
+    assert!(!text.contains("Denied") && !text.contains("Delete workspace"), "{text}");
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn mail_parser_decodes_no_encoded_word_in_the_subject() {
     let mut site = MailingServer::new(&["alice@example.com"]).await;
     let call = request("the file =?utf-8?q?notes?=", "delete_workspace");
