@@ -166,7 +166,7 @@ impl Notifier {
             app.post_interval = self.delays.post_interval;
         }
         EndpointWorker {
-            metrics: EndpointMetrics::new(&endpoint.name),
+            metrics: EndpointMetrics::new(&endpoint),
             outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
             endpoint,
             team,

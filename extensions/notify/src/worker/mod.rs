@@ -58,6 +58,10 @@ mod webhook_worker;
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
 pub(super) const MAX_READ_SIZE: u8 = 64;
 
+/// The values of the label `reason`, for a direct message that is skipped.
+const SKIPPED_UNREACHABLE: &str = "unreachable";
+const SKIPPED_AT_LIMIT: &str = "limit";
+
 /// Consecutive events of one log.
 pub(super) struct Page {
     /// The position before the first event.
@@ -97,12 +101,20 @@ pub(super) struct EndpointMetrics {
 }
 
 impl EndpointMetrics {
-    pub(super) fn new(endpoint: &str) -> Self {
+    pub(super) fn new(endpoint: &Endpoint) -> Self {
+        let name = endpoint.name.as_str();
+        // A series must start at 0, or Prometheus misses its first increase.
+        if endpoint.sends_direct_messages() {
+            for reason in [SKIPPED_UNREACHABLE, SKIPPED_AT_LIMIT] {
+                METRICS.notify_skipped_direct_messages.with_label_values(&[name, reason]);
+            }
+        }
+
         Self {
-            delivered: METRICS.notify_attempts.with_label_values(&[endpoint, "delivered"]),
-            failed: METRICS.notify_attempts.with_label_values(&[endpoint, "failed"]),
-            waiting_since: METRICS.notify_waiting_since.with_label_values(&[endpoint]),
-            lost_cursors: METRICS.notify_lost_cursors.with_label_values(&[endpoint]),
+            delivered: METRICS.notify_attempts.with_label_values(&[name, "delivered"]),
+            failed: METRICS.notify_attempts.with_label_values(&[name, "failed"]),
+            waiting_since: METRICS.notify_waiting_since.with_label_values(&[name]),
+            lost_cursors: METRICS.notify_lost_cursors.with_label_values(&[name]),
         }
     }
 }

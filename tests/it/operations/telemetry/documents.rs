@@ -12,6 +12,7 @@ use crate::{
     metrics::get,
     notify::Endpoint,
     server::{Process, policy_text, tokens_text, write_deployment},
+    slack::Slack,
     tool::tool,
 };
 
@@ -25,8 +26,11 @@ async fn used_page() -> String {
         to = ['alice@example.com']
 "#;
     let mail = Endpoint::new("mail", "email", "smtp://127.0.0.1:1", people);
+    let slack = Slack::start();
+    let direct = "[[notify]]\nname = 'owners'\nkind = 'slack-app'\ndirect_messages = true\n";
+    let direct = direct.to_owned() + &slack.config_keys();
     let dir = tempfile::tempdir().unwrap();
-    let config = format!("{}{}{CONFIG}", endpoint.config, mail.config);
+    let config = format!("{}{}{direct}{CONFIG}", endpoint.config, mail.config);
     write_deployment(dir.path(), &database.url, &config);
     new_key(dir.path()).await;
     // So does a token that expires.

@@ -22,7 +22,7 @@ use crate::{
         slack_app::{Addressee, Place, SlackApp},
     },
     worker::{
-        EndpointWorker, blocking,
+        EndpointWorker, SKIPPED_AT_LIMIT, SKIPPED_UNREACHABLE, blocking,
         corrections::{Due, Signals},
     },
 };
@@ -88,7 +88,7 @@ impl EndpointWorker {
                 match self.find_user(app, backoff, limits, &item.requested_by, to).await {
                     Ok(Some(user)) => self.post_own(lease, app, backoff, item, Some(&user)).await?,
                     Ok(None) => {
-                        self.count_skipped("unreachable");
+                        self.count_skipped(SKIPPED_UNREACHABLE);
                         Ok(())
                     }
                     Err(delay) => Err(delay),
@@ -173,11 +173,11 @@ impl EndpointWorker {
     fn plan_direct_message(&self, item: &Item, limits: &mut Limits) -> Option<Plan> {
         let person = item.on_behalf_of.as_ref()?;
         let Some(to) = addressee(person, self.policy.get().people()) else {
-            self.count_skipped("unreachable");
+            self.count_skipped(SKIPPED_UNREACHABLE);
             return None;
         };
         if !limits.recipients.admit(&item.requested_by, &to, Instant::now()) {
-            self.count_skipped("limit");
+            self.count_skipped(SKIPPED_AT_LIMIT);
             return None;
         }
         Some(Plan::Direct(to))
@@ -253,7 +253,7 @@ impl EndpointWorker {
         };
 
         if posted.is_none() {
-            self.count_skipped("unreachable");
+            self.count_skipped(SKIPPED_UNREACHABLE);
         }
         self.store.record_posted(lease, shown, posted.as_ref()).await?;
         Ok(Ok(()))
