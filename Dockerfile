@@ -2,7 +2,7 @@
 # Run it with a configuration that is mounted at /etc/approval-authority: see docs/guides/production.md.
 # A release replaces the stages `build` and `base`: see scripts/dist/images.
 
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 # `off` builds faster.
 ARG CARGO_PROFILE_RELEASE_LTO=true
 ENV CARGO_PROFILE_RELEASE_STRIP=symbols

@@ -63,7 +63,7 @@ async fn start_chat() -> (String, mpsc::UnboundedReceiver<String>) {
 }
 
 async fn ask_and_withdraw(mut backend: Caller, workspace: String) {
-    for number in 0.. {
+    for number in 0..usize::MAX {
         let held = backend.0.require_approval(request("noisy", &workspace, number, "")).await;
         let withdrawal = WithdrawApprovalRequest {
             namespace: "noisy".to_owned(),

@@ -235,7 +235,7 @@ impl Platform {
         let backend = self.bench.caller("backend").await;
         let (sender, latencies) = std::sync::mpsc::channel();
         let asking = tokio::spawn(async move {
-            for number in 0.. {
+            for number in 0..usize::MAX {
                 let start = Instant::now();
                 backend.require("bystander", &format!("w{missed_cycles}-{number}")).await;
                 let _ = sender.send(start.elapsed());

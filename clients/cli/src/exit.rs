@@ -179,19 +179,20 @@ impl CommandFailure {
         &self.message
     }
 
-    pub(super) fn report(&self) -> ExitCode {
+    pub(super) fn report(&self) {
         if !self.message.is_empty() {
             let text = format!("approvalctl: {}\n", self.message);
             // If stderr is closed, only the exit code remains.
             let _ = io::stderr().write_all(wrapped(&text, io::stderr()).as_bytes());
         }
-        self.exit.code()
     }
 }
 
 /// Prints the failure, if any, and returns the exit code.
 pub fn exit_code(done: Result<(), CommandFailure>) -> ExitCode {
-    done.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
+    let Err(failure) = done else { return ExitCode::SUCCESS };
+    failure.report();
+    failure.exit.code()
 }
 
 /// Prints an error of a command that has no exit codes of its own, and returns 1.

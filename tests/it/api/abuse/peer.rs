@@ -58,7 +58,7 @@ impl Frame {
 
     /// The values of a SETTINGS.
     pub fn settings(&self) -> Vec<(u16, u32)> {
-        let settings = self.payload.chunks_exact(6).map(|setting| {
+        let settings = self.payload.as_chunks::<6>().0.iter().map(|setting| {
             let (name, value) = setting.split_at(2);
             let name = u16::from_be_bytes(name.try_into().unwrap());
             (name, u32::from_be_bytes(value.try_into().unwrap()))
