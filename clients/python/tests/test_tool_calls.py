@@ -5,6 +5,7 @@ import threading
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
+from importlib import import_module
 from uuid import uuid4
 
 import pytest
@@ -13,7 +14,6 @@ from pydantic import BaseModel, SecretStr
 import models
 from approval_client import AsyncGate, Gate, Operation, proto, tools
 from approval_client.tool_call import ToolCall, report_for
-from frameworks import import_framework
 from servers import RUN, Approver
 
 
@@ -30,7 +30,7 @@ def tool_calls(_):
 
 
 def run_pydantic_ai(gate, operation, tool):
-    pydantic_ai = import_framework("pydantic_ai")
+    pydantic_ai = import_module("pydantic_ai")
     from approval_client.pydantic_ai import Gated
 
     gates = [Gated(gate(AsyncGate), {"delete": operation})]
@@ -39,7 +39,7 @@ def run_pydantic_ai(gate, operation, tool):
 
 
 def run_agent_framework(gate, operation, tool):
-    framework = import_framework("agent_framework")
+    framework = import_module("agent_framework")
     from approval_client.agent_framework import Gated
 
     gates = [Gated(gate(AsyncGate), {"delete": operation})]
@@ -87,6 +87,14 @@ def test_tool_does_not_run_if_its_arguments_change_during_the_wait(run_tool, con
     assert executed == []
     assert "Not executed: the arguments changed" in output
     assert result == proto.OPERATION_RESULT_FAILED
+
+
+@pytest.mark.parametrize("run_tool", [run_function, run_coroutine])
+def test_tool_may_name_a_type_that_is_not_defined_at_run_time(run_tool):
+    def delete(options: dict) -> OnlyForTypeCheckers:  # noqa: F821
+        return f"deleted {options['path']}"
+
+    assert approve_during_call(run_tool, delete)[0] == "deleted old"
 
 
 @dataclass
@@ -141,8 +149,8 @@ def test_mcp_result_is_reported(run_tool, is_error):
 
 
 def test_error_formats_of_frameworks_have_an_unknown_result():
-    messages = import_framework("langchain_core.messages")
-    types = import_framework("mcp.types")
+    messages = import_module("langchain_core.messages")
+    types = import_module("mcp.types")
     for output, result in [
         (types.CallToolResult(content=[], is_error=True), "unknown"),
         (types.CallToolResult(content=[]), "succeeded"),
@@ -198,7 +206,7 @@ def test_agent_framework_does_not_hide_unfinished_work(output, expected):
 
 
 def test_agent_framework_does_not_hide_a_future_among_contents():
-    framework = import_framework("agent_framework")
+    framework = import_module("agent_framework")
 
     def delete(options: dict):
         return [framework.Content.from_text("started"), Future()]

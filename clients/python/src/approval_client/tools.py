@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -157,20 +158,25 @@ def _wraps(tool: Callable[..., Any], wrapper: Any) -> Any:
     """
     functools.update_wrapper(wrapper, tool)
     del wrapper.__wrapped__
-    signature, types = inspect.signature(tool), _types(tool)
+    signature, types = _signature(tool), _types(tool)
     # Annotations can be strings, which resolve only in the tool's module.
     parameters = [one.replace(annotation=types.get(name, one.annotation)) for name, one in signature.parameters.items()]
     returns = types.get("return", signature.return_annotation)
     wrapper.__signature__ = signature.replace(parameters=parameters, return_annotation=returns)
-    wrapper.__annotations__ = {**wrapper.__annotations__, **types}
+    wrapper.__annotations__ = {**get_annotations(wrapper, format=Format.FORWARDREF), **types}
     return wrapper
+
+
+def _signature(tool: Callable[..., Any]) -> inspect.Signature:
+    """Python evaluates annotations lazily, so they may name a type that only a type checker imports."""
+    return inspect.signature(tool, annotation_format=Format.FORWARDREF)
 
 
 def _types(tool: Callable[..., Any]) -> dict[str, Any]:
     """The types of a tool's parameters and result, as far as they can be found."""
     try:
         return get_type_hints(tool, include_extras=True)
-    except (NameError, TypeError):
+    except NameError, TypeError:
         return {}
 
 
@@ -184,7 +190,7 @@ def check_async_gate(gate: Gate | AsyncGate) -> None:
 
 def call_builder(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Callable[..., ToolCall]:
     """Returns a function that takes the same arguments as the tool, and describes that call."""
-    signature, types = inspect.signature(tool), _types(tool)
+    signature, types = _signature(tool), _types(tool)
 
     def build_call(*args: Any, **kwargs: Any) -> ToolCall:
         bound = signature.bind(*args, **kwargs)
