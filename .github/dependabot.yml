@@ -26,7 +26,7 @@ updates:
       compatible:
         update-types: [minor, patch]
     ignore:
-      # Held back on purpose: see tools/python-build/requirements.in.
+      # Raised by hand: see tools/python-build/requirements.in.
       - dependency-name: grpcio-tools
 
   - package-ecosystem: gomod
@@ -34,20 +34,13 @@ updates:
     schedule:
       interval: weekly
     groups:
-      patches:
-        update-types: [patch]
-    ignore:
-      # A minor version can require a newer Go than the client does.
-      - dependency-name: "*"
-        update-types: [version-update:semver-major, version-update:semver-minor]
+      compatible:
+        update-types: [minor, patch]
 
   - package-ecosystem: conda
     directory: /tools
     schedule:
       interval: weekly
-    ignore:
-      # Held back on purpose: see tools/environment.yml.
-      - dependency-name: go-nocgo
 
   - package-ecosystem: github-actions
     directories: [/, /.github/actions/*]

@@ -11,8 +11,6 @@ dependencies:
   - cargo-nextest=0.9.132
   - etcd=3.4.16
   - gitea=1.25.5
-  # The oldest Go that the client supports.
-  - go-nocgo=1.25.10
   - grpcurl=1.9.3
   - kubernetes-client=1.34.3
   - kubernetes-helm=4.2.0
@@ -20,7 +18,6 @@ dependencies:
   - lychee=0.23.0
   - mdbook=0.5.2
   - mdbook-mermaid=0.17.0
-  - nodejs=24.16.0
   - ntfy=2.21.0
   - opentofu=1.11.5
   - postgresql=18.6

@@ -13,7 +13,7 @@ permissions:
 jobs:
   advisories:
     runs-on: ubuntu-24.04
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v6
         with:

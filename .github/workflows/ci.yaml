@@ -19,7 +19,7 @@ jobs:
       NEXTEST_PROFILE: ci
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v6
         with:
@@ -39,14 +39,14 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: cargo test --package approval-cli --package approval-proxy --locked
 
-  # Compiles with the minimum supported Rust version, as declared in Cargo.toml.
-  msrv:
+  # Alone, a crate lacks the features that other crates of the workspace enable.
+  crates:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
@@ -55,13 +55,10 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          cargo "+$version" check --workspace --all-targets --locked
-          # Alone, a crate lacks the features that other crates of the workspace enable.
           for crate in api core evidence routes policy display runtime store engine service inbox notify slack ext-authz client cli; do
-            cargo "+$version" check --package "approval-$crate" --locked
+            cargo check --package "approval-$crate" --locked
           done
 
   # Builds the stages of the Dockerfile that a release replaces.

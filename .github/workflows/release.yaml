@@ -36,7 +36,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - uses: ./.github/actions/setup
       - run: make advisories && scripts/dist/build packages
       - run: scripts/dist/test-npm dist/approval-client-*.tgz
@@ -63,7 +63,7 @@ jobs:
           - { arch: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     container:
-      image: rust:1.95.0-bookworm     # its glibc decides where the programs run, and its Debian is the images' base
+      image: rust:1.100.1-bookworm     # its glibc decides where the programs run, and its Debian is the images' base
       options: --privileged           # `make dist-test` makes networks and mounts
     env:
       ARCH: ${{ matrix.arch }}
@@ -72,15 +72,11 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 22
-          package-manager-cache: false
+      - uses: ./.github/actions/setup
       - uses: actions/download-artifact@v7
         with:
           name: dist-packages
           path: dist
-      - run: git config --global --add safe.directory "$PWD"
       - run: scripts/dist/build linux "$ARCH" && make dist-test
       - name: Check that the build left the tree clean
         run: |
@@ -105,7 +101,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: scripts/dist/build macos "$ARCH"
       - run: pipx run --spec dist/approvalctl-*.whl approvalctl --version
       - uses: actions/upload-artifact@v6
@@ -148,7 +144,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - if: env.HAS_TOKEN != 'true'
         id: auth
         uses: rust-lang/crates-io-auth-action@v1
@@ -165,7 +161,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v6
         with:
-          node-version: 24            # trusted publishing needs npm 11.5.1
+          node-version: 26
           package-manager-cache: false
       - uses: actions/download-artifact@v7
         with:

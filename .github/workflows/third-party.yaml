@@ -45,7 +45,7 @@ jobs:
       NEXTEST_PROFILE: ci
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v6
         with:

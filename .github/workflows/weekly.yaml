@@ -29,7 +29,7 @@ jobs:
           - PG_BIN=$(scripts/tool postgres) cargo test --locked --features jemalloc --test it -- --ignored abuse unread thousands_of_waiting_calls
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged           # the Codex sandbox and `make failover` create namespaces
     steps:
       - uses: actions/checkout@v6

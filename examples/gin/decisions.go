@@ -84,8 +84,7 @@ func (s *server) followEvents(c *gin.Context) {
 	c.Stream(func(io.Writer) bool {
 		message, err := subscription.Next(c.Request.Context())
 		if err != nil {
-			var ended *approvals.SubscriptionError
-			if errors.As(err, &ended) {
+			if ended, ok := errors.AsType[*approvals.SubscriptionError](err); ok {
 				c.SSEvent("end", ended.Reason)
 			}
 			return false

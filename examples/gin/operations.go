@@ -35,8 +35,7 @@ func (s *server) execute(c *gin.Context, operation approvals.Operation, change f
 	if caller.isAgent {
 		permit, err := s.gate.Require(ctx, operation)
 		if err != nil {
-			var pending *approvals.Pending
-			if errors.As(err, &pending) {
+			if pending, ok := errors.AsType[*approvals.Pending](err); ok {
 				// Our users cannot sign in to the authority's inbox. If you have a page, link to it here.
 				pending.URL = ""
 			}

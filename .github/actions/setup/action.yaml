@@ -1,12 +1,19 @@
 name: setup
-description: Installs the package managers that scripts/tool uses
+description: Installs Go, Node.js, Python and micromamba
 runs:
   using: composite
   steps:
     - uses: actions/setup-node@v6
       with:
-        node-version: 22
+        node-version: 26
         package-manager-cache: false
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: clients/go/go.mod
+        cache: false
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
     - uses: mamba-org/setup-micromamba@v2
       with:
         micromamba-binary-path: /usr/local/bin/micromamba

@@ -28,8 +28,6 @@ def approver():
 @pytest.fixture(scope="session")
 def forks(tmp_path_factory):
     """A function that returns the forks of the interpreter that has a framework."""
-    if sys.version_info < (3, 11):
-        pytest.skip("the frameworks need Python 3.11")
     # Strands needs an older MCP package than the other frameworks.
     strands, others = (
         Forks(python, tmp_path_factory.mktemp("home")) for python in (os.environ["PYTHON_TESTS"], sys.executable)

@@ -3,7 +3,7 @@
 import enum
 import sys
 from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from fractions import Fraction
 from ipaddress import ip_network
@@ -56,7 +56,7 @@ def test_gated_tool_takes_a_decimal(run):
         (Decimal("0.10"), Decimal | int | None, "0.10"),
         (Fraction(1, 3), Fraction, "1/3"),
         (date(2026, 12, 24), Any, "2026-12-24"),
-        (datetime(2026, 12, 24, 1, 2, 3, 4, timezone.utc), datetime, "2026-12-24T01:02:03.000004+00:00"),
+        (datetime(2026, 12, 24, 1, 2, 3, 4, UTC), datetime, "2026-12-24T01:02:03.000004+00:00"),
         (time(1, 2), time, "01:02:00"),
         (timedelta(days=2, microseconds=1), timedelta, "2 days, 0:00:00.000001"),
         (UUID(int=1), UUID, "00000000-0000-0000-0000-000000000001"),

@@ -3,17 +3,12 @@
 import os
 import signal
 import subprocess
-import sys
 import time
 from pathlib import Path
 from uuid import uuid4
 
-import pytest
-
 import pages
 from approval_client import proto
-
-pytestmark = pytest.mark.skipif(sys.version_info < (3, 11), reason="the frameworks need Python 3.11")
 
 
 def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver, tmp_path):

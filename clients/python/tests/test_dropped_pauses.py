@@ -4,20 +4,16 @@ from uuid import uuid4
 
 import pytest
 
-from approval_client import NOBODY, Gate, Operation
-from frameworks import import_framework
-from servers import RUN
-
 # ruff: noqa: E402 (the imports below need the framework)
-import_framework("langchain")
-
 from langchain.agents import create_agent
 from langchain_core.language_models.fake_chat_models import GenericFakeChatModel
 from langchain_core.messages import AIMessage, ToolMessage
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.types import Command
 
+from approval_client import NOBODY, Gate, Operation
 from approval_client.langgraph import PauseDropped, gated, resume_answers
+from servers import RUN
 
 CONFIG = {"configurable": {"thread_id": "1"}}
 

@@ -6,6 +6,7 @@ import inspect
 from dataclasses import replace
 from datetime import date
 from decimal import Decimal
+from importlib import import_module
 from typing import Any
 
 import pytest
@@ -14,7 +15,6 @@ from pydantic import AliasPath, BaseModel, Field, SecretStr, create_model, model
 import models
 from approval_client import AsyncGate, Gate, Operation, Pending, proto, tools
 from approval_client.arguments import model_arguments
-from frameworks import import_framework
 
 
 def test_tools(run):
@@ -152,7 +152,7 @@ def test_model_whose_own_code_needs_the_alias_is_accepted():
 
 def test_injected_argument_is_not_in_the_context(run):
     """An agent of pydantic-ai, with a model that calls the tool once."""
-    pydantic_ai = import_framework("pydantic_ai")
+    pydantic_ai = import_module("pydantic_ai")
     from pydantic_ai.models.test import TestModel
 
     done = []
@@ -194,7 +194,7 @@ def allowed(**_):
 
 def test_pydantic_ai_context_has_the_final_arguments(run):
     """This holds even if another capability changes the arguments, or the app has paused the call."""
-    pydantic_ai = import_framework("pydantic_ai")
+    pydantic_ai = import_module("pydantic_ai")
     from pydantic_ai.capabilities import AbstractCapability
     from pydantic_ai.models.test import TestModel
     from pydantic_ai.toolsets import WrapperToolset
@@ -235,7 +235,7 @@ def test_pydantic_ai_context_has_the_final_arguments(run):
 
 def test_pydantic_ai_rejects_unknown_tool_names(run):
     """A misspelt, renamed or prefixed tool would run without a gate."""
-    pydantic_ai = import_framework("pydantic_ai")
+    pydantic_ai = import_module("pydantic_ai")
     from pydantic_ai.models.test import TestModel
 
     from approval_client.pydantic_ai import Gated
@@ -265,7 +265,7 @@ def test_pydantic_ai_rejects_unknown_tool_names(run):
 
 
 def test_agent_framework_rejects_unknown_tool_names(run):
-    framework = import_framework("agent_framework")
+    framework = import_module("agent_framework")
     from approval_client.agent_framework import Gated
 
     def delete_files() -> None:
@@ -278,7 +278,7 @@ def test_agent_framework_rejects_unknown_tool_names(run):
 
 
 def test_openai_context_has_the_parsed_arguments(run):
-    agents = import_framework("agents")
+    agents = import_module("agents")
     from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessage, ResponseOutputText
 
     from approval_client.openai_agents import PendingApprovals, gated
@@ -332,7 +332,7 @@ def test_openai_context_has_the_parsed_arguments(run):
 
 
 def test_mcp_client_learns_why_a_typed_tool_is_held(run):
-    mcp = import_framework("mcp")
+    mcp = import_module("mcp")
     from mcp.server.mcpserver import Context, MCPServer
     from mcp.types import ElicitResult
 

@@ -8,7 +8,7 @@ import re
 import uuid
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -206,7 +206,7 @@ def test_approver_revokes_lifts_a_denial_stops_and_resumes(kind):
         await approver.lift_denial(denied.id, **options)
         await approver.decide(await request(), "deny", reason="no", allow_retry=True)
         assert state(await request()) == "PENDING"
-        assert not list(await approver.list_approvals(end_time=datetime(2020, 1, 1, tzinfo=timezone.utc), **TENANT))
+        assert not list(await approver.list_approvals(end_time=datetime(2020, 1, 1, tzinfo=UTC), **TENANT))
 
         stop = (await approver.stop(workspace_id=operation.workspace_id, **options)).stop
         second = (await approver.stop(requester="kim", **options)).stop

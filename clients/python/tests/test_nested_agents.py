@@ -5,6 +5,7 @@ import asyncio
 import json
 from contextlib import nullcontext
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,6 @@ import models
 import pages
 from approval_client import NOBODY, Operation, proto
 from approval_client.testing import AsyncFakeGate, FakeGate
-from frameworks import import_framework
 
 
 def deletion(workspace):
@@ -30,7 +30,7 @@ def calls(_):
 
 
 def test_synchronous_subgraph_resumes():
-    agents = import_framework("langchain.agents")
+    agents = import_module("langchain.agents")
     from langgraph.checkpoint.memory import InMemorySaver
     from langgraph.graph import MessagesState, StateGraph
     from langgraph.types import Command
@@ -54,7 +54,7 @@ def test_synchronous_subgraph_resumes():
 
 @pytest.mark.parametrize("is_rejected", [False, True])
 def test_openai_agent_as_a_tool_resumes_unless_the_app_rejects(is_rejected):
-    agents = import_framework("agents")
+    agents = import_module("agents")
     from approval_client.openai_agents import PendingApprovals, gated
 
     gate = AsyncFakeGate()
@@ -79,7 +79,7 @@ def openai_agents_with_one_call_id(gate, tools, workspaces, parent_ids="ab"):
     """An agent that calls two others, with the call ids `parent_ids`. Each of those calls its tool,
     with the call id `c`.
     """
-    agents = import_framework("agents")
+    agents = import_module("agents")
 
     def inner(name, tool, workspace):
         model = models.openai_agents(lambda _: {"c": ("delete", {"workspace": workspace})})
@@ -88,7 +88,7 @@ def openai_agents_with_one_call_id(gate, tools, workspaces, parent_ids="ab"):
     model = models.openai_agents(
         lambda _: {id: (name, {"input": "go"}) for id, name in zip(parent_ids, "ab", strict=True)}
     )
-    outer = agents.Agent("outer", model=model, tools=list(map(inner, "ab", tools, workspaces)))
+    outer = agents.Agent("outer", model=model, tools=list(map(inner, "ab", tools, workspaces, strict=True)))
 
     async def run(stored=None):
         """Returns what to store, the interruptions that were left to the app, and the output."""
@@ -109,7 +109,7 @@ def states(gate):
 
 
 def test_openai_agents_that_reuse_a_call_id_each_resume_after_their_approval():
-    gated = import_framework("approval_client.openai_agents").gated
+    gated = import_module("approval_client.openai_agents").gated
     gate = AsyncFakeGate()
     run = openai_agents_with_one_call_id(gate, [gated(gate, deletion)(delete)] * 2, ["w1", "w2"])
     stored, _, _ = run()
@@ -125,7 +125,7 @@ def test_openai_agents_that_reuse_a_call_id_each_resume_after_their_approval():
     ("decisions", "is_lost"), [([["w1"], ["w2"]], True), ([["w2"], ["w1"]], False), ([["w1", "w2"]], False)]
 )
 def test_openai_parent_that_shares_a_call_id_cannot_resume_after_that_call(decisions, is_lost):
-    agents = import_framework("agents")
+    agents = import_module("agents")
     from approval_client.openai_agents import gated
 
     gate = AsyncFakeGate()
@@ -141,7 +141,7 @@ def test_openai_parent_that_shares_a_call_id_cannot_resume_after_that_call(decis
 
 
 def test_openai_agents_that_reuse_a_call_id_and_its_arguments_use_their_own_approvals():
-    gated = import_framework("approval_client.openai_agents").gated
+    gated = import_module("approval_client.openai_agents").gated
     gate = AsyncFakeGate()
     operations = deletion, lambda workspace: replace(deletion(workspace), namespace="acme")
     run = openai_agents_with_one_call_id(gate, [gated(gate, one)(delete) for one in operations], ["w1", "w1"])
@@ -155,7 +155,7 @@ def test_openai_agents_that_reuse_a_call_id_and_its_arguments_use_their_own_appr
 @pytest.mark.parametrize("needs_approval", [(True, False), (False, True)])
 @pytest.mark.parametrize("second_workspace", ["w1", "w2"])
 def test_reused_call_id_never_lifts_the_approval_of_the_app(needs_approval, second_workspace):
-    gated = import_framework("approval_client.openai_agents").gated
+    gated = import_module("approval_client.openai_agents").gated
     gate = AsyncFakeGate()
     tools = [gated(gate, deletion, needs_approval=needs)(delete) for needs in needs_approval]
     run = openai_agents_with_one_call_id(gate, tools, ["w1", second_workspace])
@@ -172,7 +172,7 @@ def test_reused_call_id_never_lifts_the_approval_of_the_app(needs_approval, seco
 
 
 def test_snippet_of_google_adk_resumes_all_parallel_agents():
-    agents = import_framework("google.adk.agents")
+    agents = import_module("google.adk.agents")
     from google.adk.apps import App, ResumabilityConfig
     from google.adk.runners import InMemoryRunner
     from google.genai.types import Content

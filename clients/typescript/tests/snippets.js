@@ -36,5 +36,5 @@ const compiler = [
   "--module",
   "nodenext",
 ];
-const types = ["--types", "node", "--typeRoots", "../node_modules/@types", "--target", "es2022"];
+const types = ["--types", "node", "--typeRoots", "../node_modules/@types", "--target", "es2025"];
 execFileSync("node", [...compiler, ...types, ...files], { stdio: "inherit" });

@@ -77,8 +77,7 @@ func median(values []float64) float64 {
 func require(gate *approvals.Gate, c call) {
 	operation := approvals.Operation{WorkspaceID: "w1", Action: c.Action, OnBehalfOf: approvals.Nobody, Context: c.Context}
 	_, err := gate.Require(context.Background(), operation)
-	var pending *approvals.Pending
-	if !errors.As(err, &pending) {
+	if _, ok := errors.AsType[*approvals.Pending](err); !ok {
 		check(err)
 	}
 }

@@ -76,11 +76,9 @@ func main() {
 
 	var all sync.WaitGroup
 	start := func(task func()) {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			task()
-		}()
+		})
 	}
 	// Every situation meets every ending at six ages, from connecting to the later retries.
 	for _, situation := range endless {

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from google.protobuf.message import Message
 
@@ -20,9 +20,6 @@ from .requests import (
     put_workspace_request,
     result_of,
 )
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class AsyncMethods(ABC):
@@ -42,7 +39,7 @@ class AsyncMethods(ABC):
         )
 
     def list_approvals(
-        self, **filters: "Unpack[ApprovalFilters]"
+        self, **filters: Unpack[ApprovalFilters]
     ) -> AsyncListing[proto.Approval, proto.ListApprovalsResponse]:
         """Like `Gate.list_approvals`."""
         return AsyncListing(self.call, build(proto.ListApprovalsRequest, **filters), lambda page: page.approvals)

@@ -32,10 +32,10 @@ _UNCOVERED_INPUT = (
     "put the parameters into the context, or set an empty context if the handler ignores them"
 )
 
-_CURRENT: ContextVar["Exchange | None"] = ContextVar("approval_exchange", default=None)
+_CURRENT: ContextVar[Exchange | None] = ContextVar("approval_exchange", default=None)
 
 
-def current() -> "Exchange | None":
+def current() -> Exchange | None:
     """The exchange of the running endpoint. None in a stream or a background task, whose response has begun."""
     exchange = _CURRENT.get()
     return exchange if exchange and exchange.is_open else None
@@ -115,7 +115,7 @@ class Exchange:
         self._blocks.append(_EndedBlock(number, own_report, send))
 
     @contextmanager
-    def watch_client(self) -> Iterator["Future[None]"]:
+    def watch_client(self) -> Iterator[Future[None]]:
         """A future that is done when the client has disconnected. Any thread may call this."""
         disconnected = asyncio.run_coroutine_threadsafe(self._until_disconnect(), self._loop)
         try:

@@ -5,7 +5,6 @@ import re
 import threading
 import uuid
 from collections.abc import Callable
-from typing import TypeVar
 
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
@@ -21,7 +20,6 @@ MAX_REASON_CHARACTERS = 2000
 MAX_TAGS = 16
 OPEN_STATES = (proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED)
 
-_Item = TypeVar("_Item", proto.Approval, proto.Workspace)
 _OperationRequest = proto.RequireApprovalRequest | proto.PrepareApprovalRequest
 
 
@@ -303,11 +301,11 @@ def _clean_name(name: str) -> str:
     return name if len(name) <= MAX_NAME_CHARACTERS else name[: MAX_NAME_CHARACTERS - 1] + "…"
 
 
-def _page(
-    items: list[_Item],
-    matches: Callable[[_Item], bool],
+def _page[Item: (proto.Approval, proto.Workspace)](
+    items: list[Item],
+    matches: Callable[[Item], bool],
     request: proto.ListApprovalsRequest | proto.ListWorkspacesRequest,
-) -> tuple[list[_Item], str]:
+) -> tuple[list[Item], str]:
     """A token is the id of the next item, so changes between two pages skip nothing."""
     starts = {"": 0} | {item.id: index for index, item in enumerate(items)}
     if request.page_token not in starts:

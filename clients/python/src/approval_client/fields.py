@@ -1,17 +1,15 @@
 """Builds requests, and names the fields whose values have the wrong type."""
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from .errors import InvalidOperation
 
-_Request = TypeVar("_Request", bound=Message)
 
-
-def build(kind: type[_Request], /, **fields: Any) -> _Request:
+def build[Request: Message](kind: type[Request], /, **fields: Any) -> Request:
     """Like `kind(**fields)`, but raises InvalidOperation, which names every invalid field."""
     # The check would exhaust an iterator, and an empty filter matches everything.
     fields = {name: list(value) if isinstance(value, Iterator) else value for name, value in fields.items()}
@@ -39,7 +37,7 @@ def _problem(kind: type[Message], name: str, value: Any) -> str | None:
         return f"must be a string, not {actual}"
     try:
         kind(**{name: value})
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         if field.enum_type is not None:
             return f"must use constants such as proto.{field.enum_type.values[1].name}"
         return f"cannot be this {actual}"

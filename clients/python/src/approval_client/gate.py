@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any, Self
 from weakref import WeakSet
 
 import grpc
@@ -34,9 +34,6 @@ from .subscription import AsyncSubscription, Subscription, close_channel
 from .tls import Tls
 
 log = logging.getLogger(__package__)
-
-_AnyGate = TypeVar("_AnyGate", bound="_Gate")
-_AnyPermit = TypeVar("_AnyPermit", bound="_Permit")
 
 
 class _Gate:
@@ -83,7 +80,7 @@ class _Gate:
         # Guards these collections, so that `close` misses nothing.
         self._lock = threading.RLock()
 
-    def with_token(self: _AnyGate, token: tokens.Token) -> _AnyGate:
+    def with_token(self, token: tokens.Token) -> Self:
         """A gate that calls with another token, such as that of a signed-in user. It shares this
         gate's connections, so make one for each call. You need not close it.
         """
@@ -185,7 +182,7 @@ class _Permit:
         your own, the operation may have run. Otherwise, only a response was lost.
         """
 
-    def for_tool(self: _AnyPermit) -> _AnyPermit:
+    def for_tool(self) -> Self:
         """Makes the `with` block report its own result, even within an HTTP request. Returns the permit."""
         self._exchange = None
         return self
@@ -236,7 +233,7 @@ class Permit(_Permit):
         if request := self._report(result):
             self._gate.call(request)
 
-    def __enter__(self) -> "Permit":
+    def __enter__(self) -> Permit:
         self._enter()
         return self
 
@@ -282,7 +279,7 @@ class AsyncPermit(_Permit):
             with _anyio_shield():
                 await self._gate.call(request)
 
-    async def __aenter__(self) -> "AsyncPermit":
+    async def __aenter__(self) -> AsyncPermit:
         self._enter()
         return self
 
@@ -301,7 +298,7 @@ class AsyncPermit(_Permit):
             log.warning("cannot report the result of an operation: %s", error)
 
 
-def _call_until(cancel: "Future[None]", method: Any, request: Message, options: dict[str, Any]) -> Any:
+def _call_until(cancel: Future[None], method: Any, request: Message, options: dict[str, Any]) -> Any:
     if cancel.done():
         raise grpc.FutureCancelledError
     call = method.future(request, **options)
@@ -349,7 +346,7 @@ class Gate(_Gate, Methods):
         permit._exchange = http, number
         return permit
 
-    def _wait(self, request: Message, cancel: "Future[None] | None" = None) -> Any:
+    def _wait(self, request: Message, cancel: Future[None] | None = None) -> Any:
         started = time.monotonic()
         response = self._call(request, self._servers.wait, cancel)
         if pause := _pause_seconds(response, self._servers.wait, started):
@@ -384,7 +381,7 @@ class Gate(_Gate, Methods):
         self._track(subscription)
         return subscription
 
-    def _call(self, request: Message, wait: float, cancel: "Future[None] | None" = None) -> Any:
+    def _call(self, request: Message, wait: float, cancel: Future[None] | None = None) -> Any:
         """Raises `grpc.FutureCancelledError` once `cancel` is done."""
         for channel in self._take_unused_channels():
             channel.close()

@@ -2,17 +2,14 @@
 
 import copy
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
 from . import proto
 
-Item = TypeVar("Item")
-Page = TypeVar("Page")
 
-
-class _Listing(Generic[Item, Page]):
+class _Listing[Item, Page]:
     def __init__(
         self,
         call: Callable[[Message], Any],
@@ -22,7 +19,7 @@ class _Listing(Generic[Item, Page]):
         self._call, self._request, self._items_of = call, request, items_of
 
 
-class Listing(_Listing[Item, Page]):
+class Listing[Item, Page](_Listing[Item, Page]):
     """Iterates over all items of a list. It fetches each page when it is needed, so errors are
     raised during the iteration.
     """
@@ -42,7 +39,7 @@ class Listing(_Listing[Item, Page]):
                 return
 
 
-class AsyncListing(_Listing[Item, Page]):
+class AsyncListing[Item, Page](_Listing[Item, Page]):
     """Like `Listing`, for `async for`."""
 
     async def __aiter__(self) -> AsyncIterator[Item]:

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from google.protobuf.message import Message
 
@@ -20,9 +20,6 @@ from .requests import (
     put_workspace_request,
     result_of,
 )
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Methods(ABC):
@@ -47,7 +44,7 @@ class Methods(ABC):
         return approval_of(self.call(build(proto.GetApprovalRequest, namespace=namespace, approval_id=approval_id)))
 
     def list_approvals(
-        self, **filters: "Unpack[ApprovalFilters]"
+        self, **filters: Unpack[ApprovalFilters]
     ) -> Listing[proto.Approval, proto.ListApprovalsResponse]:
         """The approvals that match all filters, newest first. Budget uses are only in `pages()`."""
         return Listing(self.call, build(proto.ListApprovalsRequest, **filters), lambda page: page.approvals)

@@ -102,7 +102,7 @@ class PendingApprovals(dict[str, list[PendingCall]]):
         calls.append(call)
         return call
 
-    def __enter__(self) -> "PendingApprovals":
+    def __enter__(self) -> PendingApprovals:
         self._token = _PENDING_APPROVALS.set(self)
         return self
 

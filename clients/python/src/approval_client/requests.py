@@ -65,7 +65,7 @@ class ApprovalFilters(TypedDict, total=False):
     start_time: datetime
     end_time: datetime
     """Exclusive."""
-    budget_uses: "proto.BudgetUses"  # Quoted, because Python 3.10 rejects a Protobuf enum here.
+    budget_uses: proto.BudgetUses
     before_id: str
     page_size: int
     """Default: 50. At most 500."""

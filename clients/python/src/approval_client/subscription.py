@@ -151,7 +151,7 @@ class Subscription(_Subscription):
             watchdog.stop()
             channel.close()
 
-    def __enter__(self) -> "Subscription":
+    def __enter__(self) -> Subscription:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -196,7 +196,7 @@ class AsyncSubscription(_Subscription):
         for channel in list(self._streams):
             await self._disconnect(channel)
 
-    async def __aenter__(self) -> "AsyncSubscription":
+    async def __aenter__(self) -> AsyncSubscription:
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -3,9 +3,6 @@
 import time
 from collections.abc import Callable, Iterator
 from threading import Event, Thread
-from typing import TypeVar
-
-_Item = TypeVar("_Item")
 
 
 class Watchdog:
@@ -21,7 +18,7 @@ class Watchdog:
         self._stopped = Event()
         Thread(target=self._watch, name="approval-watchdog", daemon=True).start()
 
-    def next(self, stream: Iterator[_Item]) -> _Item | None:
+    def next[Item](self, stream: Iterator[Item]) -> Item | None:
         """None at the end of the stream."""
         self._read_started = time.monotonic()
         try:

@@ -62,16 +62,9 @@ enum Kind {
     McpWrapper,
 }
 
-/// The versions of the Python and TypeScript clients' interpreters and dependencies.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Versions {
-    Locked,
-    OldestAllowed,
-}
-
 impl Client {
     pub async fn all() -> Vec<Self> {
-        let mut clients = Self::libraries(Versions::Locked).await;
+        let mut clients = Self::libraries().await;
         clients.extend([
             Self { name: "approvalctl", kind: Kind::Approvalctl },
             Self { name: "hook", kind: Kind::Hook },
@@ -81,11 +74,11 @@ impl Client {
     }
 
     /// The clients that keep their connections between calls.
-    pub async fn libraries(versions: Versions) -> Vec<Self> {
+    pub async fn libraries() -> Vec<Self> {
         let (go, python, typescript) = tokio::join!(
-            Driver::start("go/internal", versions),
-            Driver::start("python/tests", versions),
-            Driver::start("typescript/tests", versions),
+            Driver::start("go/internal"),
+            Driver::start("python/tests"),
+            Driver::start("typescript/tests"),
         );
         vec![
             Self { name: "rust", kind: Kind::Rust(RustClient::default()) },
@@ -237,11 +230,8 @@ struct Driver {
 }
 
 impl Driver {
-    async fn start(directory: &str, versions: Versions) -> Arc<Self> {
+    async fn start(directory: &str) -> Arc<Self> {
         let mut command = Command::new(root().join("clients").join(directory).join("driver/run"));
-        if versions == Versions::OldestAllowed {
-            command.env("OLDEST_VERSIONS", "1");
-        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         if lines.next_line().await.unwrap().as_deref() != Some("ready") {

@@ -7,7 +7,7 @@ use tempfile::NamedTempFile;
 
 use super::{
     deployment::{self, Servers},
-    drivers::{Client, Credential, Settings, Versions},
+    drivers::{Client, Credential, Settings},
 };
 use crate::{database::Database, fixture::Fixture, poll::eventually, program::Token, relay::Relay};
 
@@ -55,7 +55,7 @@ async fn approved_answer_survives_a_silent_connection() {
     let servers = Servers::new(&database.url).await;
     let server = servers.start(0).await;
     let files = GateFiles::new(&servers);
-    for client in Client::libraries(Versions::Locked).await {
+    for client in Client::libraries().await {
         let name = client.name;
         let relay = Relay::new(server.address, Duration::ZERO).await;
         let gate = files.settings(relay.address, DEFAULT_DEADLINE_SECONDS);
@@ -81,7 +81,7 @@ async fn error_from_the_authority_opens_no_second_connection() {
     let servers = Servers::new(&database.url).await;
     let server = servers.start(0).await;
     let files = GateFiles::new(&servers);
-    for client in Client::libraries(Versions::Locked).await {
+    for client in Client::libraries().await {
         let name = client.name;
         let relay = Relay::new(server.address, Duration::ZERO).await;
         let gate = files.settings(relay.address, 120);
@@ -93,14 +93,14 @@ async fn error_from_the_authority_opens_no_second_connection() {
 /// One client at a time, because a Python process with an asyncio channel also drives the
 /// connections of its synchronous channels.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Go, and an old Python and Node.js"]
-async fn clients_reconnect_after_a_restart_with_the_oldest_versions() {
+#[ignore = "needs Go, Python and Node.js"]
+async fn clients_reconnect_after_a_restart() {
     let database = Database::new().await;
     let servers = Servers::new(&database.url).await;
     let mut server = servers.start(0).await;
     let files = GateFiles::new(&servers);
     let gate = files.settings(server.address, DEFAULT_DEADLINE_SECONDS);
-    for client in Client::libraries(Versions::OldestAllowed).await {
+    for client in Client::libraries().await {
         let name = client.name;
         assert_eq!(client.require(&gate, name).await, "pending", "{name}");
         server.child.kill().await.unwrap();

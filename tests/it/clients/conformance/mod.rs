@@ -153,18 +153,6 @@ async fn typescript_client_passes_its_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs an old Python"]
-async fn python_client_conforms_with_the_oldest_versions() {
-    run("python/tests/oldest").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs an old Node.js"]
-async fn typescript_client_conforms_with_the_oldest_versions() {
-    run("typescript/tests/oldest").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Python, and waits for three minutes"]
 async fn python_subscriptions_leave_nothing_running() {
     run("python/tests/endings").await;
