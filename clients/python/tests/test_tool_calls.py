@@ -1,11 +1,13 @@
 """What a gated tool runs with, and what it reports, against the real authority."""
 
 import asyncio
+import functools
 import threading
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib import import_module
+from typing import get_type_hints
 from uuid import uuid4
 
 import pytest
@@ -95,6 +97,15 @@ def test_tool_may_name_a_type_that_is_not_defined_at_run_time(run_tool):
         return f"deleted {options['path']}"
 
     assert approve_during_call(run_tool, delete)[0] == "deleted old"
+
+
+def test_decorator_above_the_gate_keeps_the_types_of_the_tool():
+    def delete(workspace: str) -> int: ...
+
+    gated = tools.gated(Gate(RUN["endpoints"]["server"]), Operation)(delete)
+    decorated = functools.wraps(gated)(lambda workspace: gated(workspace))
+
+    assert get_type_hints(decorated) == {"workspace": str, "return": int}
 
 
 @dataclass

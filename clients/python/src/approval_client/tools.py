@@ -2,7 +2,7 @@
 
 import functools
 import inspect
-from annotationlib import Format, get_annotations
+from annotationlib import Format, annotations_to_string, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -163,8 +163,13 @@ def _wraps(tool: Callable[..., Any], wrapper: Any) -> Any:
     parameters = [one.replace(annotation=types.get(name, one.annotation)) for name, one in signature.parameters.items()]
     returns = types.get("return", signature.return_annotation)
     wrapper.__signature__ = signature.replace(parameters=parameters, return_annotation=returns)
-    wrapper.__annotations__ = {**get_annotations(wrapper, format=Format.FORWARDREF), **types}
+    _annotate(wrapper, {**get_annotations(tool, format=Format.FORWARDREF), **types})
     return wrapper
+
+
+def _annotate(wrapper: Any, types: dict[str, Any]) -> None:
+    """`functools.wraps` copies only `__annotate__`, so a further decorator would lose `__annotations__`."""
+    wrapper.__annotate__ = lambda format: annotations_to_string(types) if format == Format.STRING else dict(types)
 
 
 def _signature(tool: Callable[..., Any]) -> inspect.Signature:
@@ -257,5 +262,5 @@ def with_context(tool: Callable[..., Any], kind: type, package: str, current: Co
         signature = inspect.signature(tool)
         added = inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, annotation=kind)
         wrapper.__signature__ = signature.replace(parameters=[*signature.parameters.values(), added])
-        wrapper.__annotations__ = {**types, name: kind}
+        _annotate(wrapper, {**types, name: kind})
     return wrapper  # type: ignore[no-any-return]
