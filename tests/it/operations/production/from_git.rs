@@ -19,7 +19,7 @@ async fn install(dir: &Path, arguments: &[&str]) {
     let repository = Url::from_file_path(root()).unwrap();
     // At the usual priority, the compiler would make other tests exceed their timeouts.
     let mut command = Command::new("nice");
-    command.args([env!("CARGO"), "install", "--locked", "--debug", "--git", repository.as_str()]);
+    command.args(["cargo", "install", "--locked", "--debug", "--git", repository.as_str()]);
     command.args(arguments).arg("--root").arg(dir).current_dir(dir).kill_on_drop(true);
     // Both packages, and later runs, share the compiled dependencies.
     command.arg("--target-dir").arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("from-git"));

@@ -3,6 +3,7 @@
 use std::{fs, process::Stdio};
 
 use approval_client::proto::Outcome;
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use reqwest::{Certificate, Client};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -32,6 +33,9 @@ async fn service_account_is_verified_with_the_api_servers_keys() {
     authority.certify(&["localhost"]).write(dir.path());
     let ca_file = dir.path().join("ca.pem");
     fs::write(&ca_file, authority.pem()).unwrap();
+    // The certificate's key would sign with ES384, which the service does not accept.
+    let signing_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+    fs::write(dir.path().join("signing.key"), signing_key.serialize_pem()).unwrap();
     let anybody = json!({
         "apiVersion": "abac.authorization.kubernetes.io/v1beta1", "kind": "Policy",
         "spec": {
@@ -62,8 +66,8 @@ async fn service_account_is_verified_with_the_api_servers_keys() {
         "--tls-cert-file=server.pem",
         "--tls-private-key-file=server.key",
         "--service-account-issuer=https://cluster.example",
-        "--service-account-key-file=server.pem",
-        "--service-account-signing-key-file=server.key",
+        "--service-account-key-file=signing.key",
+        "--service-account-signing-key-file=signing.key",
         "--authorization-mode=ABAC",
         "--authorization-policy-file=access.jsonl",
     ]);

@@ -34,6 +34,17 @@ function launchWithCache() {
   return launcher.launch({ executablePath: chromium, args: [...args, ...cache], ignoreDefaultArgs });
 }
 
+// Puppeteer's own click waits for an IntersectionObserver, which Firefox never calls while scripts are off.
+async function clickWithoutScript(page, selector) {
+  const [x, y] = await page.evaluate((selector) => {
+    const element = document.querySelector(selector);
+    element.scrollIntoView({ block: "center" });
+    const { x, y, width, height } = element.getBoundingClientRect();
+    return [x + width / 2, y + height / 2];
+  }, selector);
+  await page.mouse.click(x, y);
+}
+
 // Returns a page, its context, and what to close afterwards. Playwright cannot drive a stock Firefox, so that page is
 // Puppeteer's, which uses WebDriver BiDi.
 async function open({ firefox, backForwardCache, ...settings }) {
@@ -44,7 +55,9 @@ async function open({ firefox, backForwardCache, ...settings }) {
       timeout: 120_000,
       extraPrefsFirefox: { "javascript.enabled": settings.javaScriptEnabled ?? true, "network.dns.disabled": true },
     });
-    return { page: await own.newPage(), context: own.defaultBrowserContext(), owned: own };
+    const page = await own.newPage();
+    if (settings.javaScriptEnabled === false) page.click = (selector) => clickWithoutScript(page, selector);
+    return { page, context: own.defaultBrowserContext(), owned: own };
   }
 
   const own = backForwardCache ? await launchWithCache() : undefined;
