@@ -36,6 +36,7 @@ async fn service_account_is_verified_with_the_api_servers_keys() {
     // The certificate's key would sign with ES384, which the service does not accept.
     let signing_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     fs::write(dir.path().join("signing.key"), signing_key.serialize_pem()).unwrap();
+    fs::write(dir.path().join("signing.pub"), signing_key.public_key_pem()).unwrap();
     let anybody = json!({
         "apiVersion": "abac.authorization.kubernetes.io/v1beta1", "kind": "Policy",
         "spec": {
@@ -66,7 +67,7 @@ async fn service_account_is_verified_with_the_api_servers_keys() {
         "--tls-cert-file=server.pem",
         "--tls-private-key-file=server.key",
         "--service-account-issuer=https://cluster.example",
-        "--service-account-key-file=signing.key",
+        "--service-account-key-file=signing.pub",
         "--service-account-signing-key-file=signing.key",
         "--authorization-mode=ABAC",
         "--authorization-policy-file=access.jsonl",
