@@ -153,13 +153,13 @@ check-api: ## check that no change to the proto files breaks clients
 	scripts/check-api
 
 deny: ## check licences, sources and unwanted crates
-	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check bans licenses sources
+	deny=$$(scripts/tool cargo-deny) && "$$deny" --workspace --locked check bans licenses sources
 
 machete: ## check for unused dependencies
 	machete=$$(scripts/tool cargo-machete) && "$$machete"
 
 advisories: ## check dependencies for known vulnerabilities; needs the network, so not part of lint
-	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check advisories
+	deny=$$(scripts/tool cargo-deny) && "$$deny" --workspace --locked check advisories
 
 check-architecture: ## check the direction of dependencies
 	scripts/check-architecture
