@@ -3,8 +3,6 @@
 from uuid import uuid4
 
 import pytest
-
-# ruff: noqa: E402 (the imports below need the framework)
 from langchain.agents import create_agent
 from langchain_core.language_models.fake_chat_models import GenericFakeChatModel
 from langchain_core.messages import AIMessage, ToolMessage

@@ -168,7 +168,7 @@ def _wraps(tool: Callable[..., Any], wrapper: Any) -> Any:
 
 
 def _annotate(wrapper: Any, types: dict[str, Any]) -> None:
-    """`functools.wraps` copies only `__annotate__`, so a further decorator would lose `__annotations__`."""
+    """`functools.wraps` copies only `__annotate__`, so an outer decorator would lose `__annotations__`."""
     wrapper.__annotate__ = lambda format: annotations_to_string(types) if format == Format.STRING else dict(types)
 
 
