@@ -29,6 +29,9 @@ const PIECES: &[&str] = &[
     "\\n",
     "$(",
     "../",
+    "--",
+    "#",
+    "/*",
 ];
 
 fn text() -> impl Strategy<Value = String> {
@@ -49,6 +52,7 @@ fn hidden_text_has_no_operator() {
             let hidden = &text[range.clone()];
             prop_assert!(!hidden.is_empty() && !hidden.contains("../"), "{hidden}");
             prop_assert!(!hidden.contains(|c| ";|&`$'\"<>()".contains(c)), "{hidden}");
+            prop_assert!(!["--", "#", "/*"].iter().any(|mark| hidden.contains(mark)), "{hidden}");
         }
         Ok(if ranges.is_empty() { "unchanged" } else { "hidden" })
     });

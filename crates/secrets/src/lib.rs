@@ -11,6 +11,7 @@
 //! The input may be hostile, and the work is linear in its length. There is no I/O.
 
 mod assignments;
+mod comments;
 mod context;
 mod encoding;
 #[cfg(test)]
@@ -24,6 +25,7 @@ mod values;
 
 pub use self::{
     assignments::reads_variables_indirectly,
+    comments::without_comment_marks,
     context::{SecretField, in_context},
     text::{Encoding, Kind, hideable, mask, replace},
     values::is_inert,

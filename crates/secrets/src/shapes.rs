@@ -133,9 +133,10 @@ pub fn url_passwords(text: &str) -> impl Iterator<Item = Range<usize>> {
         let (credentials, host) = authority.rsplit_once('@')?;
         let (user, mut password) = credentials.split_once(':')?;
 
-        // libpq ends the password at the first `@`, and reads `a:x@one,b@two` as two hosts.
+        // libpq ends the password at the first `@`, and reads `a:x@one,b@two` as two hosts, even
+        // if the comma is percent-encoded.
         if let Some((first, rest)) = password.split_once('@')
-            && rest.contains([',', ':'])
+            && rest.contains([',', ':', '%'])
         {
             password = first;
         }

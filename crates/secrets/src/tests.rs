@@ -29,7 +29,7 @@ fn secret_is_masked_hidden_and_refused() {
     let encrypted = pem("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES,00\n\n█");
     for (text, secret) in [
         ("postgres://sam:█@db/shop", "hunter2"),
-        ("postgres://sam:█@db/shop", "p@ss%2Fwörd"),
+        ("postgres://sam:█@db/shop", "p%2Fw@ssörd"),
         ("use redis://:█@cache, please", "abc"),
         ("█", TOKEN),
         ("█", "ghp_0123456789abcdef"),
@@ -45,7 +45,7 @@ fn secret_is_masked_hidden_and_refused() {
         (&pem("OPENSSH PRIVATE KEY", "█").replace('\n', "\\n"), &key.replace('\n', "\\n")),
         (&encrypted, &key),
         ("DB_PASS=█ ./migrate", "hunter"),
-        ("export MYSQL_PWD='█'", "Abc#1?"),
+        ("export MYSQL_PWD='█'", "Abc!1?"),
         ("mysql --password=█ shop", "hunter"),
         ("host=db password=█ sslmode=require", "hunter2"),
         ("Server=db;Password=█;Encrypt=true", "hunter"),
@@ -167,6 +167,18 @@ fn percent_encoded_command_or_host_stays_visible() {
     }
 }
 
+/// libpq 15 decodes the host, and then splits it at commas. So it connects to `prod` first.
+#[test]
+fn host_before_an_encoded_comma_stays_visible() {
+    for (text, encoding) in [
+        ("postgres://a:█@prod%2Cc@staging", Encoding::Plain),
+        ("postgres://a:█@prod%2cc@staging", Encoding::Percent),
+        ("url=postgres://a:█@prod%252Cc@staging", Encoding::Percent),
+    ] {
+        assert_eq!(hidden(&text.replace('█', "hunter2"), encoding), text);
+    }
+}
+
 #[test]
 fn program_after_a_variable_is_not_taken_for_a_bearer_token() {
     for text in
@@ -183,9 +195,29 @@ fn comment_in_sql_stays_visible() {
     for (text, expected) in [
         ("WHERE id=7 AND PASSWORD=1/**/OR/**/true", "WHERE id=7 AND PASSWORD=█/**/OR/**/true"),
         ("WHERE PASSWORD=password-- AND id=7", "WHERE PASSWORD=█-- AND id=7"),
+        ("UPDATE users SET password=0x4141# WHERE id=7", "UPDATE users SET password=█# WHERE id=7"),
+        (&format!("DELETE FROM users {TOKEN}-- WHERE id=7"), "DELETE FROM users █-- WHERE id=7"),
     ] {
         assert_eq!(hidden(text, Encoding::Plain), expected);
+        assert_eq!(hidden(text, Encoding::Percent), expected);
     }
+}
+
+#[test]
+fn percent_encoded_comment_stays_visible() {
+    for (text, expected) in [
+        ("q=SET%20PASSWORD=0x41%23%20WHERE", "q=SET%20PASSWORD=█%23%20WHERE"),
+        ("q=PASSWORD=password-%2D%20AND", "q=PASSWORD=█-%2D%20AND"),
+        ("q=PASSWORD=1/%2A%2A/OR", "q=PASSWORD=█/%2A%2A/OR"),
+    ] {
+        assert_eq!(hidden(text, Encoding::Percent), expected);
+    }
+}
+
+#[test]
+fn secret_is_hidden_on_both_sides_of_a_line_comment() {
+    assert_eq!(hidden("DB_PASS=Abc#1?--x ./migrate", Encoding::Plain), "DB_PASS=█#█--█ ./migrate");
+    assert_eq!(hidden(&format!("{TOKEN}--{TOKEN}"), Encoding::Plain), "█--█");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::{cell::LazyCell, collections::BTreeSet, convert::Infallible, fmt, ops::
 
 use crate::{
     assignments::{self, Assignment, reads_variables_indirectly},
+    comments::without_comment_marks,
     encoding::Decoded,
     shapes,
     values::{has_letters_and_digits, is_inert, is_mask, is_stand_in},
@@ -112,7 +113,8 @@ pub fn mask(text: &str) -> String {
 /// without overlap.
 ///
 /// A sender could dress up a command or a host as a secret. So a range ends before the first
-/// character that may start something else, and a variable that the text reads stays visible.
+/// character that may start something else. SQL comments stay visible, and so does a variable that
+/// the text reads.
 pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
     search(text, encoding, |text, encoding| {
         // An escape or a `+` can stand for an operator or a space, so only the decoded reading may
@@ -126,7 +128,8 @@ pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
             Kind::BearerToken if may_be_a_program(text, &range) => None,
             _ => Some(inert_start(text, range, stops)),
         });
-        shaped.chain(hideable_values(text, stops)).chain(shapes::jwts(text)).collect()
+        let secrets = shaped.chain(hideable_values(text, stops)).chain(shapes::jwts(text));
+        secrets.flat_map(|secret| without_comment_marks(text, secret)).collect()
     })
 }
 
@@ -156,17 +159,10 @@ fn hideable_values(text: &str, stops: &str) -> Vec<Range<usize>> {
         let may_be_in_url = before.ends_with(['?', '&']) || !starts_word && *has_url;
         if !expanded.contains(&text[name]) {
             let stops = [stops, if may_be_in_url { "@%#?" } else { "" }].concat();
-            ranges.push(before_comment(text, inert_start(text, value, &stops)));
+            ranges.push(inert_start(text, value, &stops));
         }
     }
     ranges
-}
-
-/// The part of a value before a comment of SQL, which can replace a space or remove a condition.
-fn before_comment(text: &str, secret: Range<usize>) -> Range<usize> {
-    let value = &text[secret.clone()];
-    let comment = ["--", "/*", "*/"].into_iter().filter_map(|mark| value.find(mark)).min();
-    secret.start..secret.start + comment.unwrap_or(value.len())
 }
 
 /// `NAME` in `NAME/bin` and in `{NAME}`.

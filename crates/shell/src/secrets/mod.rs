@@ -1,8 +1,9 @@
 //! Finds literal secrets, but never anything that may run.
 //!
 //! A value without spaces, quotes and operators is one word to any shell or interpreter, so it is
-//! masked wherever it stands. Any other value could be code, and is masked only where the walk
-//! knows that it is not: in an assignment, or in an option of a known program.
+//! masked wherever it stands, except for the marks of SQL comments. Any other value could be code,
+//! and is masked only where the walk knows that it is not: in an assignment, or in an option of a
+//! known program.
 
 mod documents;
 mod patterns;
@@ -13,7 +14,7 @@ use std::{collections::BTreeSet, ops::Range};
 use approval_secrets::{
     is_inert,
     names::{Place, is_secret, is_switch},
-    reads_variables_indirectly, shapes,
+    reads_variables_indirectly, shapes, without_comment_marks,
 };
 
 use self::{
@@ -271,22 +272,18 @@ impl Secrets {
         self.visible.push(word.text.span());
     }
 
-    pub(crate) fn maskable(&self) -> impl Iterator<Item = &Text> {
+    pub(crate) fn maskable(&self) -> impl Iterator<Item = Text> {
         let saved = self.saved.iter().filter(|candidate| !self.is_interpreted(&candidate.value));
         let read_back = self.saved_files.bodies_read_back();
-        let maskable = self
-            .candidates
-            .iter()
-            .chain(saved)
-            .filter(move |candidate| self.may_mask(candidate, &read_back));
-        maskable.map(|candidate| &candidate.value)
+        let candidates = self.candidates.iter().chain(saved);
+        candidates.flat_map(move |candidate| self.maskable_parts(candidate, &read_back))
     }
 
-    fn may_mask(
+    fn maskable_parts(
         &self,
         Candidate { value, name, depth }: &Candidate,
         read_back: &[Range<usize>],
-    ) -> bool {
+    ) -> Vec<Text> {
         let span = value.span();
         let text = value.as_str();
         let variable = name.as_ref().filter(|name| !name.starts_with('-'));
@@ -301,13 +298,20 @@ impl Secrets {
             || variable.is_some()
                 && (overlaps_any(&span, &self.code) || overlaps_any(&span, read_back));
         if is_parsed_again || is_expanded || may_run || overlaps_any(&span, &self.visible) {
-            return false;
+            return Vec::new();
         }
 
         let is_data = overlaps_any(&span, &self.assignments)
             || variable.is_none() && overlaps_any(&span, &self.settings);
         // No list has every way to read a variable, so a dangerous command is never a secret.
-        is_one_word(value) || is_data && !overlaps_any(&span, read_back) && !is_dangerous(text)
+        if is_data && !overlaps_any(&span, read_back) && !is_dangerous(text) {
+            vec![value.clone()]
+        } else if is_one_word(value) {
+            let parts = without_comment_marks(text, 0..text.len());
+            parts.into_iter().map(|part| value.slice(part)).collect()
+        } else {
+            Vec::new()
+        }
     }
 }
 

@@ -239,6 +239,25 @@ fn what_may_run_or_name_a_target_stays_visible() {
 }
 
 #[test]
+fn comment_in_sql_and_a_second_host_stay_visible() {
+    for (line, expected) in [
+        (
+            "psql -c 'DELETE FROM t ghp_0123456789abcdef--x WHERE id=7'",
+            "psql -c 'DELETE FROM t █--█ WHERE id=7'",
+        ),
+        (
+            "echo UPDATE t SET password=0x41# WHERE id=7 | mysql",
+            "echo UPDATE t SET password=█# WHERE id=7 | mysql",
+        ),
+        ("psql postgres://a:b@prod%2Cc@staging", "psql postgres://a:█@prod%2Cc@staging"),
+        // No database reads the value of a variable as SQL.
+        ("DB_PASSWORD=a#b--c/*d ./migrate", "DB_PASSWORD=█ ./migrate"),
+    ] {
+        assert_eq!(shown(line, "").0, expected);
+    }
+}
+
+#[test]
 fn description_loses_the_same_secrets() {
     let description = "Apply with hunter2, not hunter22x, or with API_KEY=other";
     let expected = "Apply with █, not hunter22x, or with API_KEY=█";
