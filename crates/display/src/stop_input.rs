@@ -13,7 +13,10 @@ use approval_api::{
 };
 use approval_core::approval::{
     case_fold::fold,
-    people::{Actor, People, target::Target},
+    people::{
+        Actor, People,
+        target::{Target, significant_name},
+    },
     stop::EVERYWHERE,
     stop_match::Requester,
 };
@@ -110,6 +113,18 @@ impl StopInput {
         }
         if corrected == *self { None } else { Some(corrected) }
     }
+}
+
+/// The one name that a stop reads from a text that may name several requesters.
+///
+/// A stop ignores the text around an address in angle brackets, and from a parenthesis onwards. So
+/// `sam, Kim <kim@corp.example>` stops only Kim, and `sam (ops), kim (ops)` only Sam. The text is
+/// not refused, because `Doe, Jane <jane@corp.example>` is one person.
+pub fn only_name_read(requester: &str) -> Option<String> {
+    let is_list = Intent::of(requester) == Some(Intent::Several) || requester.contains(") ");
+    let name = significant_name(&OnBehalfOf::parse(requester).ok()?);
+    let is_one_name = Intent::of(&name) != Some(Intent::Several) && !name.contains(") ");
+    if is_list && is_one_name { Some(name) } else { None }
 }
 
 /// The known id that `typed` is, apart from its surroundings and its case. `None` if `typed` is
@@ -326,6 +341,25 @@ mod tests {
         }
         for text in ["", "sam,", "allan", "agent 7 of Sam"] {
             assert_eq!(Intent::of(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn list_that_stops_one_requester_is_recognised() {
+        for (typed, expected) in [
+            ("sam@corp.example, Kim Lee <kim@corp.example>", Some("kim@corp.example")),
+            ("sam (ops), kim (ops)", Some("sam")),
+            ("sam (ops) kim (ops)", Some("sam")),
+            ("tokens:backend (ci) for sam", Some("tokens:backend")),
+            // These match nobody, or the one user with that name.
+            ("Sam <sam@corp.example>, Kim <kim@corp.example>", None),
+            ("Doe, Jane", None),
+            // Nothing that could be a name is ignored.
+            ("Sam <sam@corp.example>", None),
+            ("sam (via chat)", None),
+            ("", None),
+        ] {
+            assert_eq!(only_name_read(typed).as_deref(), expected, "{typed}");
         }
     }
 

@@ -5,7 +5,10 @@ use std::fmt;
 use approval_api::{escape::quoted, proto::Stop};
 use approval_core::approval::stop_match::UnknownPart;
 
-use crate::{stop_input::Intent, workspace_names::id_with_name};
+use crate::{
+    stop_input::{Intent, only_name_read},
+    workspace_names::id_with_name,
+};
 
 /// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
@@ -66,8 +69,11 @@ impl fmt::Display for StopScope<'_> {
 }
 
 /// A stop's requester, formatted by `name`. A requester called "everyone" must not look like a stop
-/// of everyone.
+/// of everyone, and a list must not look like a stop of everybody on it.
 pub fn stopped_requester(requester: &str, name: fn(&str) -> String) -> String {
+    if let Some(only) = only_name_read(requester) {
+        return format!("only {}, out of {}", name(&only), name(requester));
+    }
     match Intent::of(requester) {
         Some(Intent::Everybody) => format!("the requester named {}", name(requester)),
         Some(Intent::Several) | None => name(requester),

@@ -9,7 +9,7 @@ use approval_display::{
     self as display, MATCHES_NOBODY, NOT_CHECKED, StopScope,
     quorum::any_of,
     short_id,
-    stop_input::{Intent, StopInput},
+    stop_input::{Intent, StopInput, only_name_read},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
 
@@ -127,6 +127,12 @@ async fn report(
 
     output.print(stopped, || headline)?;
     print_stderr(&display::stop_impact(stopped.cancelled_count, &stopped.warning));
+    if let Some(name) = only_name_read(&stop.requester) {
+        print_stderr(&format!(
+            "Nobody but {} is stopped. To stop several requesters, run the command once for each.",
+            quoted(&name)
+        ));
+    }
     if let Some(suggestions) = &stopped.suggestions {
         let similar =
             suggestions.similar_workspace_ids.iter().chain(&suggestions.similar_requesters);

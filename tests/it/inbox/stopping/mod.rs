@@ -66,7 +66,8 @@ async fn submit(
         let (value, _) = rest.split_once('"').unwrap();
         // The reader adds this field itself.
         if name != "signed_in_as" {
-            fields.append_pair(name, &value.replace("&#34;", "\""));
+            let value = value.replace("&#34;", "\"").replace("&#60;", "<").replace("&#62;", ">");
+            fields.append_pair(name, &value);
         }
     }
     let body = fields.append_pair("reason", reason).finish();

@@ -56,6 +56,9 @@ const UNMATCHED: [(&str, &str, &str, &str, i32); 6] = [
     ("workspace", "paymnets", "Did you mean payments?", "Did you mean payments?", 0),
 ];
 
+/// A stop reads only the address in angle brackets.
+const PARTLY_READ_LIST: &str = "kim, Sam Lee <sam@corp.example>";
+
 async fn start_with_users() -> OidcInbox {
     let site = start().await;
     for person in [SAM, "Doe, Jane", "all"] {
@@ -172,6 +175,35 @@ async fn preview_result_and_banner_say_in_their_headlines_that_nobody_matched() 
         }
         assert_stops_and_resume(&site, field, &[typed]).await;
     }
+}
+
+#[tokio::test]
+async fn terminal_names_the_only_requester_that_a_list_stops() {
+    let site = start_with_users().await;
+    let terminal = Person::of("alice", site.process.address);
+
+    let ran = run_stop(&terminal, "requester", PARTLY_READ_LIST).await;
+
+    check(&ran.out, &["stopped: everything for only sam@corp.example, out of "], &[]);
+    check(&ran.err, &["Nobody but sam@corp.example is stopped", "once for each"], &[]);
+    assert_blocked(&site, "requester", SAM).await;
+    assert_stops_and_resume(&site, "requester", &[PARTLY_READ_LIST]).await;
+}
+
+#[tokio::test]
+async fn preview_result_and_banner_name_the_only_requester_that_a_list_stops() {
+    let site = start_with_users().await;
+    let olga = Reader::new(&site, "olga", &["on-call"]).await;
+    let only_sam = ["only sam@corp.example, out of "];
+
+    let page = olga.read(&preview("requester", PARTLY_READ_LIST)).await;
+    submit(&site, &olga, &page, "it runs wild").await;
+    let id = site.process.caller("alice").await.stops().await.remove(0).id;
+
+    check(&heading(&page), &only_sam, &[]);
+    check(&heading(&olga.read(&format!("/stopped?stop={id}")).await), &only_sam, &[]);
+    check(&text_of(&olga.read("/").await), &only_sam, &[]);
+    assert_stops_and_resume(&site, "requester", &[PARTLY_READ_LIST]).await;
 }
 
 #[tokio::test]
@@ -298,6 +330,20 @@ async fn chat_says_in_its_headline_that_nobody_matched_and_suggests_nothing() {
 
     fixture.alice.stop("", SAM).await.unwrap();
     check(&chat.next().await.json().to_string(), &["Stopped: "], &["matches nobody"]);
+}
+
+#[tokio::test]
+async fn chat_names_the_only_requester_that_a_list_stops() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}", chat.address), "");
+    let fixture = endpoint.start().await;
+    fixture.backend.require_pending(for_person(SAM, delete_workspace("w1"))).await;
+    chat.next().await;
+
+    fixture.alice.stop("", PARTLY_READ_LIST).await.unwrap();
+
+    let message = chat.next().await.json().to_string();
+    check(&message, &["Stopped: ", "only sam@corp.example, out of "], &[]);
 }
 
 #[tokio::test]

@@ -136,7 +136,7 @@ pub(in crate::approval) fn lookup_keys(name: &str) -> [String; 2] {
 }
 
 /// The part of a stop's name that determines what the stop matches, folded.
-pub(in crate::approval) fn significant_name(name: &OnBehalfOf) -> String {
+pub fn significant_name(name: &OnBehalfOf) -> String {
     let text = normalize(name.as_str());
     significant_part(&text).unwrap_or(&text).to_owned()
 }
