@@ -110,7 +110,7 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
     chat.alice.revoke(&fourth, "a mistake").await.unwrap();
     let (_, text) = chat.request("w3").await;
     let revoked =
-        format!("`{}, a similar request: nothing ran (approval revoked)`", short_id(&fourth));
+        format!("`{}, a similar request: not used (approval revoked)`", short_id(&fourth));
     assert!(text.ends_with(&revoked), "{text}");
     assert!(text.contains("An approver revoked") && !text.contains("a mistake"), "{text}");
 }

@@ -79,7 +79,7 @@ async fn second_server_follows_up_on_the_first_ones_message() {
 }
 
 #[tokio::test]
-async fn approval_that_ends_unused_says_that_nothing_ran() {
+async fn approval_that_ends_unused_says_so() {
     let (team, mut chat, _endpoint) = start("slack").await;
     let id = team.announce("w1").await;
     team.alice.approve(&id).await;
@@ -238,7 +238,7 @@ async fn approval_that_a_restore_cancels_may_have_run() {
 
     let text = chat.next().await.json()["text"].to_string();
     assert!(text.contains("Cancelled: Delete workspace w1") && text.contains("restored"), "{text}");
-    assert!(!text.contains("Nothing ran"), "{text}");
+    assert!(!text.contains("Not used"), "{text}");
 }
 
 #[tokio::test]

@@ -80,13 +80,13 @@ fn true_headings(approval: &Approval) -> &'static [&'static str] {
         (_, OperationResult::Unknown) => &["Result unknown"],
         (_, OperationResult::Succeeded) => &["Approved", "Approved and used", "Succeeded"],
         (ApprovalState::Consumed, _) => &["Approved", "Approved and used"],
-        (ApprovalState::Revoked, _) => &["Nothing ran (approval revoked)"],
-        (ApprovalState::Withdrawn, _) if was_approved => &["Nothing ran (approval withdrawn)"],
+        (ApprovalState::Revoked, _) => &["Not used (approval revoked)"],
+        (ApprovalState::Withdrawn, _) if was_approved => &["Not used (approval withdrawn)"],
         (ApprovalState::Withdrawn, _) => &["Withdrawn"],
-        (ApprovalState::Expired, _) if was_approved => &["Nothing ran (approval expired)"],
+        (ApprovalState::Expired, _) if was_approved => &["Not used (approval expired)"],
         (ApprovalState::Expired, _) => &["Expired"],
         (ApprovalState::Cancelled, _) if was_approved => {
-            &["Nothing ran (approval cancelled by a stop)"]
+            &["Not used (approval cancelled by a stop)"]
         }
         (ApprovalState::Cancelled, _) => &["Cancelled by a stop"],
         (ApprovalState::Unspecified, _) => &[],

@@ -435,7 +435,8 @@ pub(super) fn current_state(event: &Event, approval: &Approval) -> String {
         | ApprovalState::Cancelled
             if is_unused =>
         {
-            format!("Nothing ran (approval {})", heading(event, approval).to_lowercase())
+            // The operation may still have run, if the policy stopped gating it in the meantime.
+            format!("Not used (approval {})", heading(event, approval).to_lowercase())
         }
         _ => heading(event, approval),
     }

@@ -47,7 +47,7 @@ async fn one_message_follows_a_request_to_its_result() {
 }
 
 #[tokio::test]
-async fn approval_that_expires_unused_says_that_nothing_ran() {
+async fn approval_that_expires_unused_says_so() {
     let (team, slack) = start(SHORT_DELAYS).await;
     let id = team.announce("w1").await;
     team.alice.approve(&id).await;
@@ -55,7 +55,7 @@ async fn approval_that_expires_unused_says_that_nothing_ran() {
     team.database.set_clock_offset("61 minutes").await;
     team.backend.until_state(&id, ApprovalState::Expired).await;
 
-    let expected = ["Nothing ran (approval expired): Delete workspace w1"];
+    let expected = ["Not used (approval expired): Delete workspace w1"];
     assert_eq!(headings(&team, &slack, CHANNEL).await, expected);
 }
 

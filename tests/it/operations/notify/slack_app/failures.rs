@@ -91,7 +91,7 @@ async fn late_update_from_a_server_without_the_lease_is_corrected() {
     team.kill().await;
     team.alice.revoke(&id, "a mistake").await.unwrap();
     team.start().await;
-    let revoked = ["Nothing ran (approval revoked): Delete workspace w1"];
+    let revoked = ["Not used (approval revoked): Delete workspace w1"];
     assert_eq!(headings(&team, &slack, CHANNEL).await, revoked);
 
     slack.release();
