@@ -171,7 +171,8 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             println!("inbox {}{tunnel}\n", url.join("/"));
             if inbox.has_passkeys() {
                 let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
-                print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
+                let owner = OwnerStore::new(&config, None)?;
+                print_invitation(&owner.store, &config, url, &principal).await?;
             }
         }
         welcome(&dir, &environment)

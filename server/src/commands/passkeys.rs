@@ -81,15 +81,18 @@ async fn invite(arguments: InviteArgs, config_file: &Path) -> Result<()> {
         inbox.context("invitations need inbox.login = \"passkeys\" in the configuration")?;
     let principal = principal(&arguments.name)?;
     check_policy(&config, &principal)?;
-    print_invitation(&owner.store, &inbox.public_url, &principal).await
+    print_invitation(&owner.store, &config, &inbox.public_url, &principal).await
 }
 
 /// Creates an invitation, and prints its QR code and its link. The link is the last line.
 pub(super) async fn print_invitation(
     owner: &Store,
+    config: &Config,
     public_url: &PublicUrl,
     principal: &Principal,
 ) -> Result<()> {
+    record_removed_passkeys(owner, config, principal).await?;
+
     let secret = passkeys::InvitationSecret::random();
     let id = owner.invite(principal, &secret.hash()).await.map_err(as_owner)?;
     let link = secret.link(public_url, id);
@@ -98,6 +101,19 @@ pub(super) async fn print_invitation(
     print_line!("Ask {name} to scan this code with their phone, or send them the link privately.");
     print_line!("It works once, within 24 hours. Anyone who has it can sign in as {name}.\n");
     print_line!("{link}");
+    Ok(())
+}
+
+/// A server removes the passkeys of a principal without a role, but only in the database. Unless
+/// that is recorded before the name gets a new holder, a restore gives their roles to the old keys.
+async fn record_removed_passkeys(owner: &Store, config: &Config, name: &Principal) -> Result<()> {
+    let keys = owner.logins().passkeys(Some(name)).await?;
+    let unrecorded = keys
+        .iter()
+        .filter(|key| key.state == PasskeyState::Removed)
+        .map(|key| Removal::Passkey { id: key.id })
+        .filter(|removal| !removals::is_recorded(config, removal));
+    removals::record(config, unrecorded.collect());
     Ok(())
 }
 

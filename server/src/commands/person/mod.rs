@@ -106,7 +106,7 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
 
     let reloaded = installation.reload().await.context(NOT_RELOADED);
     print_line!("");
-    print_invitation(&owner.store, url, person)
+    print_invitation(&owner.store, config, url, person)
         .await
         .with_context(|| format!("{name} was added, but needs `passkeys invite {name}`"))?;
     print_setup(url, name, &topics.added, &token_file);

@@ -142,6 +142,33 @@ async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn restore_does_not_give_a_name_back_to_its_former_holder() {
+    let old = Installation::new(&[]).await;
+    let (server, _) = old.serve().await;
+    for person in ["alice", "bob"] {
+        old.add_passkey(person).await;
+    }
+    old.succeeds(&["backup", ARCHIVE]).await;
+
+    // A server does this after a day without a role. Then another Bob joins.
+    let remove = "UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock()
+        WHERE principal = 'passkeys:bob'";
+    old.connect_as_owner().await.batch_execute(remove).await.unwrap();
+    old.add_passkey("bob").await;
+    terminate(server).await;
+
+    let new = Installation::empty();
+    fs::write(new.dir.join(ARCHIVE), old.archive()).unwrap();
+    fs::write(new.dir.join("removals.jsonl"), old.read("removals.jsonl")).unwrap();
+    new.succeeds(&["restore", ARCHIVE]).await;
+
+    let _server = new.serve().await;
+    let keys = new.succeeds(&["passkeys", "list"]).await;
+    assert!(keys.contains("alice  passkey Phone") && !keys.contains("bob"), "{keys}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn lost_phone_loses_its_topic_and_other_topics_are_not_disturbed() {
     let mut ntfy = Receiver::new().await;
     ntfy.accepts_clearing();
