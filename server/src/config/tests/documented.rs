@@ -107,8 +107,20 @@ fn example_policies_have_no_warnings() {
     }
 }
 
-/// An example is a block marked `toml`: a configuration, a policy, a list of tokens or shell rules.
-/// One marked `toml refused` shows a mistake.
+/// An example with the sections that every configuration needs, so that pages can leave them out.
+fn complete_config(example: &str) -> String {
+    let mut config = example.to_owned();
+    for section in MINIMAL_CONFIG.split('[').skip(1) {
+        let (name, _) = section.split_once(']').unwrap();
+        if !example.contains(&format!("[{name}]")) {
+            config += &format!("\n[{section}");
+        }
+    }
+    config
+}
+
+/// An example is a block marked `toml`: a part of a configuration, a policy, a list of tokens or
+/// shell rules. One marked `toml refused` shows a mistake.
 #[test]
 fn every_example_is_valid() {
     let mut examples = 0;
@@ -125,7 +137,7 @@ fn every_example_is_valid() {
             }
 
             let errors = [
-                read(text, &[]).err(),
+                read(&complete_config(text), &[]).err(),
                 parse_policy(text).err().map(join_errors),
                 Tokens::parse(text).err().map(join_errors),
                 policy::file::parse_with("shell_rules = 'a'\n", &|_: &str| Ok(text.into()))
