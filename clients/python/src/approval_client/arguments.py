@@ -9,7 +9,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
@@ -90,7 +90,7 @@ def _kinds(declared: Any) -> Iterator[Any]:
     while declared is not None:
         yield from getattr(declared, "__metadata__", ())
         yield declared
-        if get_origin(declared) in (Union, UnionType):
+        if get_origin(declared) is Union:
             # Skip Annotated metadata on a union's members, because frameworks let the model choose
             # those arguments.
             yield from (get_origin(member) or member for member in get_args(declared))
@@ -146,7 +146,7 @@ def _union_members(declared: Any) -> list[Any]:
     """The alternatives of a declared type, without their Annotated metadata."""
     if get_origin(declared) is Annotated:
         return _union_members(get_args(declared)[0])
-    if get_origin(declared) in (Union, UnionType):
+    if get_origin(declared) is Union:
         return [member for part in get_args(declared) for member in _union_members(part)]
     return [declared]
 
