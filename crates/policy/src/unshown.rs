@@ -39,7 +39,9 @@ impl Unshown {
 
         let has_hash = request.get("body_sha256").or(request.get("arguments_sha256")).is_some();
         let body = request.get("body").and_then(Tree::string).unwrap_or_default();
-        let is_hidden = body.len() > 3 && without_hidden_values(&body).trim_matches('"') == " ";
+        // Quotes, and the marks of SQL comments within a secret, stay visible but say nothing.
+        let visible = without_hidden_values(&body);
+        let is_hidden = visible != *body && !visible.contains(char::is_alphanumeric);
         match request.get(UNKNOWN_FIELD) {
             _ if is_hidden => Some(Self::HiddenBody),
             Some(unknown) if unknown.text.starts_with(&format!("[\"{UNKNOWN_MESSAGE}\"")) => {
@@ -107,6 +109,21 @@ mod tests {
         ] {
             let context = format!(r#"{{"image_sha256":"ab","request":{request}}}"#);
             assert_eq!(Unshown::of(&Context::from_canonical(&context)), expected, "{request}");
+        }
+    }
+
+    #[test]
+    fn body_with_only_punctuation_between_hidden_values_is_flagged() {
+        for (body, expected) in [
+            ("█", Some(Unshown::HiddenBody)),
+            ("█--█", Some(Unshown::HiddenBody)),
+            ("█\\n", Some(Unshown::HiddenBody)),
+            ("name=a&token=█", None),
+            ("{}", None),
+        ] {
+            let hidden = body.replace('█', &format!("hidden {}", "0f".repeat(16)));
+            let context = format!(r#"{{"note":"hidden ","request":{{"body":"{hidden}"}}}}"#);
+            assert_eq!(Unshown::of(&Context::from_canonical(&context)), expected, "{body}");
         }
     }
 }
