@@ -143,11 +143,11 @@ async fn run_refuses_a_command_with_a_secret() {
 async fn hook_hides_what_it_can_and_the_rest_can_be_approved() {
     let Fixture { database, server, alice, .. } = fixture().await;
     let agent = Person::of("backend", server.address);
-    let home = tempfile::tempdir().unwrap();
+    let state = tempfile::tempdir().unwrap();
     let ask = async |input: &str| {
         let mut command =
             agent.command(&["hook", "--workspace", "w1", "--user", "sam", "--wait", "0s"]);
-        command.env("HOME", home.path());
+        command.env("XDG_STATE_HOME", state.path());
         hook(command, input).await.code
     };
 
