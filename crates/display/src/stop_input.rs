@@ -121,10 +121,13 @@ impl StopInput {
 /// `sam, Kim <kim@corp.example>` stops only Kim, and `sam (ops), kim (ops)` only Sam. The text is
 /// not refused, because `Doe, Jane <jane@corp.example>` is one person.
 pub fn only_name_read(requester: &str) -> Option<String> {
-    let is_list = Intent::of(requester) == Some(Intent::Several) || requester.contains(") ");
     let name = significant_name(&OnBehalfOf::parse(requester).ok()?);
-    let is_one_name = Intent::of(&name) != Some(Intent::Several) && !name.contains(") ");
-    if is_list && is_one_name { Some(name) } else { None }
+    if may_be_a_list(requester) && !may_be_a_list(&name) { Some(name) } else { None }
+}
+
+/// Text after a closing parenthesis may be another name, as in `sam (ops) kim (ops)`.
+fn may_be_a_list(text: &str) -> bool {
+    Intent::of(text) == Some(Intent::Several) || text.contains(") ")
 }
 
 /// The known id that `typed` is, apart from its surroundings and its case. `None` if `typed` is

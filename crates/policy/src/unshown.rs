@@ -39,7 +39,7 @@ impl Unshown {
 
         let has_hash = request.get("body_sha256").or(request.get("arguments_sha256")).is_some();
         let body = request.get("body").and_then(Tree::string).unwrap_or_default();
-        // Quotes, and the marks of SQL comments within a secret, stay visible but say nothing.
+        // Quotes and SQL comment markers stay visible, but tell an approver nothing.
         let visible = without_hidden_values(&body);
         let is_hidden = visible != *body && !visible.contains(char::is_alphanumeric);
         match request.get(UNKNOWN_FIELD) {

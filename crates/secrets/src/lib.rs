@@ -25,7 +25,7 @@ mod values;
 
 pub use self::{
     assignments::reads_variables_indirectly,
-    comments::without_comment_marks,
+    comments::without_comment_markers,
     context::{SecretField, in_context},
     text::{Encoding, Kind, hideable, mask, replace},
     values::is_inert,

@@ -4,7 +4,7 @@ use std::{cell::LazyCell, collections::BTreeSet, convert::Infallible, fmt, ops::
 
 use crate::{
     assignments::{self, Assignment, reads_variables_indirectly},
-    comments::without_comment_marks,
+    comments::without_comment_markers,
     encoding::Decoded,
     shapes,
     values::{has_letters_and_digits, is_inert, is_mask, is_stand_in},
@@ -129,7 +129,7 @@ pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
             _ => Some(inert_start(text, range, stops)),
         });
         let secrets = shaped.chain(hideable_values(text, stops)).chain(shapes::jwts(text));
-        secrets.flat_map(|secret| without_comment_marks(text, secret)).collect()
+        secrets.flat_map(|secret| without_comment_markers(text, secret)).collect()
     })
 }
 

@@ -1,7 +1,7 @@
 //! Finds literal secrets, but never anything that may run.
 //!
 //! A value without spaces, quotes and operators is one word to any shell or interpreter, so it is
-//! masked wherever it stands, except for the marks of SQL comments. Any other value could be code,
+//! masked wherever it stands, except for SQL comment markers. Any other value could be code,
 //! and is masked only where the walk knows that it is not: in an assignment, or in an option of a
 //! known program.
 
@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, ops::Range};
 use approval_secrets::{
     is_inert,
     names::{Place, is_secret, is_switch},
-    reads_variables_indirectly, shapes, without_comment_marks,
+    reads_variables_indirectly, shapes, without_comment_markers,
 };
 
 use self::{
@@ -307,7 +307,7 @@ impl Secrets {
         if is_data && !overlaps_any(&span, read_back) && !is_dangerous(text) {
             vec![value.clone()]
         } else if is_one_word(value) {
-            let parts = without_comment_marks(text, 0..text.len());
+            let parts = without_comment_markers(text, 0..text.len());
             parts.into_iter().map(|part| value.slice(part)).collect()
         } else {
             Vec::new()
