@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use approval_api::names::OnBehalfOf;
 use nix::{
     sys::signal::{Signal, kill},
@@ -36,8 +36,8 @@ use tonic::codegen::Bytes;
 use self::{check::Checker, session::Session};
 use crate::{
     authority::ConnectionArgs,
-    environment::{CREDENTIAL_VARIABLES, system_user},
-    exit::exit_code,
+    environment::CREDENTIAL_VARIABLES,
+    exit::{CommandFailure, Exit, exit_code},
     runtime::on_this_thread,
 };
 
@@ -63,10 +63,11 @@ tools in the policy define which calls need approval. Give it a requester's toke
 token from `login`. It exits with the server's exit code.
 
 Examples:
-  approvalctl mcp --backend files --token-file agent.token \\
+  approvalctl mcp --backend files --token-file agent.token --user sam \\
     -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
 pub(super) struct McpArgs {
-    /// The person that the client acts for [default: the system user]
+    /// The person that the client acts for, by the name or address that they approve with
+    /// [required]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| OnBehalfOf::parse(name))]
     user: Option<OnBehalfOf>,
     /// The policy's backend whose tools apply
@@ -90,11 +91,17 @@ pub(super) fn main(arguments: McpArgs) -> Result<ExitCode> {
 
 async fn run(arguments: McpArgs) -> Result<ExitCode> {
     let McpArgs { user, backend, wait, command, connection } = arguments;
+    // The system user is no default: for a name such as `root`, the agent's owner could approve.
+    let Some(user) = user else {
+        let why = "--user is required: add it before `--`, with the name or address that the \
+                   agent's owner approves with";
+        return Ok(exit_code(Err(CommandFailure::new(Exit::Usage, why))));
+    };
+
     let authority = match connection.open_for_agent().await {
         Ok(authority) => authority,
         Err(failure) => return Ok(exit_code(Err(failure))),
     };
-    let user = user.map_or_else(default_user, Ok)?;
     let session = Arc::new(Session::new(Checker::new(authority, user, backend), wait));
 
     let mut server = start(&command)?;
@@ -120,11 +127,6 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
     // Shells report a signal as 128 plus its number.
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
-}
-
-fn default_user() -> Result<OnBehalfOf> {
-    OnBehalfOf::parse(system_user()?)
-        .map_err(|why| anyhow!("the system user's name {why}; set --user"))
 }
 
 /// Starts an MCP server with piped stdin and stdout, and without our credential.

@@ -213,6 +213,8 @@ def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
         "mcp",
         "--backend",
         "api",
+        "--user",
+        "sam",
         "--server",
         RUN["authority"],
         "--token-file",

@@ -153,7 +153,7 @@ async fn hook(gate: &Settings, workspace: &str) -> String {
 
 /// The wrapped server is `cat`, so a permitted call comes back unchanged.
 async fn call_tool(gate: &Settings, workspace: &str) -> String {
-    let mut command = approvalctl(gate, &["mcp", "--backend", "tools"]);
+    let mut command = approvalctl(gate, &["mcp", "--backend", "tools", "--user", "sam"]);
     command.args(["--", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let mut wrapper = command.stderr(Stdio::piped()).spawn().unwrap();
     let params = json!({ "name": "delete", "arguments": { "workspace": workspace } });

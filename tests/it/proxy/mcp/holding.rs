@@ -37,8 +37,7 @@ async fn call_is_pending_after_the_wait_and_runs_once_when_it_is_repeated() {
     let held = client.exchange(write(1, "a.txt")).await;
     let approval = tools.pending("a.txt").await;
     assert!(text(&held).starts_with(&format!("Approval {} is pending.", approval.id)), "{held}");
-    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).unwrap();
-    assert!(user.is_none_or(|user| user.name == approval.on_behalf_of));
+    assert_eq!(approval.on_behalf_of, "sam");
     tools.alice.approve(&approval.id).await;
 
     let mut other_user = tools.around_cat(&["--wait", "0s", "--user", "kim"]);

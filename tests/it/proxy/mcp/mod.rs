@@ -78,6 +78,9 @@ fn wrapper(authority: &str, token: &Token, options: &[&str], server: &[&str]) ->
     if !options.contains(&"--backend") {
         command.args(["--backend", "files"]);
     }
+    if !options.contains(&"--user") {
+        command.args(["--user", "sam"]);
+    }
     command.args(options).arg("--").args(server);
     command
 }

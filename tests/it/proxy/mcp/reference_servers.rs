@@ -42,7 +42,7 @@ fn client(tools: &GatedTools, server: &str, dir: &TempDir, options: &[&str]) -> 
 /// A client of the filesystem server, once the server has the answer to its `roots/list`.
 async fn files(tools: &GatedTools) -> (Peer, TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let mut client = client(tools, "mcp-server-filesystem", &dir, &["--user", "sam"]);
+    let mut client = client(tools, "mcp-server-filesystem", &dir, &[]);
     until_some("the server knows its directories", async || {
         let allowed = client.exchange(call(1, "list_allowed_directories", json!({}))).await;
         text(&allowed).contains('/').then_some(())

@@ -53,7 +53,8 @@ async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
 #[tokio::test]
 async fn server_gets_the_environment_without_our_credential() {
     let script = r#"echo "$OTHER ${APPROVAL_AUTHORITY_TOKEN-no} ${APPROVAL_AUTHORITY_TOKEN_FILE-no}"; echo log >&2"#;
-    let mut command = bare(&["mcp", "--backend", "files", "--", "sh", "-c", script]);
+    let mut command =
+        bare(&["mcp", "--backend", "files", "--user", "sam", "--", "sh", "-c", script]);
     let token = Token::of("backend");
     command.env("OTHER", "kept").env("APPROVAL_AUTHORITY_TOKEN", "secret");
     command.env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
@@ -64,8 +65,16 @@ async fn server_gets_the_environment_without_our_credential() {
 }
 
 #[tokio::test]
-async fn wrapper_never_uses_the_login_of_a_person() {
+async fn wrapper_does_not_start_without_a_user() {
     let done = run(bare(&["mcp", "--backend", "files", "--", "echo", "started"])).await;
+    assert!(done.code == Some(2) && done.err.contains("--user is required"), "{done:?}");
+    assert_eq!(done.out, "");
+}
+
+#[tokio::test]
+async fn wrapper_never_uses_the_login_of_a_person() {
+    let command = bare(&["mcp", "--backend", "files", "--user", "sam", "--", "echo", "started"]);
+    let done = run(command).await;
     assert!(done.code == Some(2) && done.err.contains("--token-file is required"), "{done:?}");
     assert_eq!(done.out, "");
 }
