@@ -37,6 +37,7 @@ columns! {
     reason approvers approver_reasons outcome result closed_by close_reason budget amount
     request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
     erased_utc stop_id cancellation approver_aliases approver_groups requester_alias
+    change_requested
 }
 
 /// The first line of an export.
@@ -74,9 +75,14 @@ pub enum Cell {
     Number(f64),
 }
 
-/// The columns of [`cells`]. The CSV file lacks the last one, because programs read it.
+/// The index of `result_reported_utc`, which only a workbook has. Newer columns follow it, so that
+/// no column of either format moves.
+const REPORTED_COLUMN: usize = 33;
+
+/// The columns of [`cells`].
 pub fn columns() -> impl Iterator<Item = &'static str> {
-    HEADER.iter().copied().chain(["result_reported_utc"])
+    let (before, after) = HEADER.split_at(REPORTED_COLUMN);
+    before.iter().chain(&["result_reported_utc"]).chain(after).copied()
 }
 
 /// A record's row in a workbook.
@@ -93,7 +99,8 @@ pub fn cells(record: HistoryRecord<'_>) -> io::Result<Vec<Cell>> {
         HistoryRecord::BudgetUse(_) => String::new(),
     };
 
-    let texts = row.cells().chain([reported.as_str()]);
+    let mut texts: Vec<&str> = row.cells().collect();
+    texts.insert(REPORTED_COLUMN, &reported);
     Ok(columns().zip(texts).map(|(column, text)| typed_cell(column, text)).collect())
 }
 
@@ -213,6 +220,10 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         erased_utc: utc(approval.erase_time),
         stop_id: approval.cancellation.clone().unwrap_or_default().stop_id,
         cancellation: crate::why_cancelled(approval).to_owned(),
+        change_requested: match approval.state() {
+            ApprovalState::Denied => approval.change_requested.to_string(),
+            _ => String::new(),
+        },
         ..Row::default()
     })
 }
@@ -323,6 +334,24 @@ mod tests {
             ("1+1=2; Grüße, 削除", "1+1=2; Grüße, 削除"),
         ] {
             assert_eq!(text_cell(text), cell);
+        }
+    }
+
+    #[test]
+    fn last_column_tells_a_question_from_a_denial() {
+        let last: Vec<_> = columns().skip(REPORTED_COLUMN - 1).collect();
+        assert_eq!(last, ["requester_alias", "result_reported_utc", "change_requested"]);
+
+        for (state, change_requested, expected) in [
+            (ApprovalState::Denied, true, "true"),
+            (ApprovalState::Denied, false, "false"),
+            (ApprovalState::Expired, false, ""),
+        ] {
+            let approval = Approval { state: state.into(), change_requested, ..Default::default() };
+            let record = HistoryRecord::Approval(&approval);
+            let line = String::from_utf8(rows(&[record]).unwrap()).unwrap();
+            assert!(line.ends_with(&format!(",\"{expected}\"\r\n")), "{line}");
+            assert_eq!(cells(record).unwrap().pop(), Some(Cell::Text(expected.to_owned())));
         }
     }
 
