@@ -35,7 +35,42 @@ type Pending struct {
 }
 
 func (p *Pending) Error() string {
-	return fmt.Sprintf("approval %s is pending", p.Approval.GetId())
+	return p.message(adviceWithWithdrawal)
+}
+
+// RequestedChange returns the approver's words, if they asked for a change to the request that this
+// one repeats.
+func (p *Pending) RequestedChange() string {
+	if !p.Approval.GetPreviousChangeRequested() {
+		return ""
+	}
+	return p.Approval.GetPreviousDenialReason()
+}
+
+// message has this advice about any question.
+func (p *Pending) message(advice string) string {
+	message := fmt.Sprintf("approval %s is pending", p.Approval.GetId())
+	if p.URL != "" {
+		message += fmt.Sprintf(" (approvers decide at %s)", p.URL)
+	}
+	if question := p.RequestedChange(); question != "" {
+		return message + ". " + askedForChange(question, advice)
+	}
+	if reason := p.Approval.GetPreviousDenialReason(); reason != "" {
+		return fmt.Sprintf("%s. An approver denied the previous request: %q.", message, reason)
+	}
+	return message
+}
+
+// What to do after an approver has asked for a change. clients/conformance has the wording.
+const (
+	// For the sender of an HTTP or gRPC request, who cannot withdraw, and after a denial.
+	adviceWithoutWithdrawal = "Change the call, or do what they asked before you repeat it."
+	adviceWithWithdrawal    = "Change the call, do what they asked, or withdraw the request."
+)
+
+func askedForChange(question, advice string) string {
+	return fmt.Sprintf("An approver asked for a change: %q. %s", question, advice)
 }
 
 // Denied is the error after an approver denied the request.
@@ -47,6 +82,9 @@ type Denied struct {
 }
 
 func (d *Denied) Error() string {
+	if question := d.RequestedChange(); question != "" {
+		return fmt.Sprintf("approval %s was sent back. %s", d.Approval.GetId(), askedForChange(question, adviceWithoutWithdrawal))
+	}
 	return fmt.Sprintf("approval %s was denied: %s", d.Approval.GetId(), d.Reason())
 }
 
@@ -58,6 +96,14 @@ func (d *Denied) Reason() string {
 		}
 	}
 	return ""
+}
+
+// RequestedChange returns the same reason, if the approver only asked for a change.
+func (d *Denied) RequestedChange() string {
+	if !d.Approval.GetChangeRequested() {
+		return ""
+	}
+	return d.Reason()
 }
 
 // InvalidOperation is the error for an invalid operation or request.
@@ -85,8 +131,11 @@ type Refused struct {
 	Reason string
 	// State is the state of the approval that the call named, such as "CONSUMED", if that caused the
 	// error.
-	State   string
-	message string
+	State string
+	// CancellationCause says why the state is "CANCELLED": a pb.CancellationCause without its prefix.
+	// After "RESTORE", you may make a new request if you know that you have never used this approval.
+	CancellationCause string
+	message           string
 }
 
 func (r *Refused) Error() string {

@@ -90,6 +90,11 @@ func scenario(t *testing.T, gate, admin, approver *approvals.Gate) {
 	equal(t, refused(t, require(approvals.WithApprovalID(beforeTags.Id))).State, "CANCELLED")
 	equal(t, putTags(nil), "[trial]")
 	equal(t, putTags(&pb.WorkspaceTags{}), "[]")
+	equal(t, refused(t, require(approvals.WithApprovalID(beforeTags.Id))).CancellationCause, "WORKSPACE_TAGS_CHANGED")
+
+	question := approvals.Verdict{Decision: approvals.Deny, Reason: "Dump it first", AllowRetry: true}
+	must(approver.Decide(ctx, approvals.Shown(request()), question))
+	equal(t, errorOfType[*approvals.Pending](t, require()).RequestedChange(), "Dump it first")
 }
 
 func TestShownApprovalHasTheLastRun(t *testing.T) {

@@ -207,7 +207,7 @@ type report struct {
 // State "CONSUMED".
 func (p *Permit) Run(ctx context.Context, execute func() error) error {
 	if p.started.Swap(true) || p.reported.Load() {
-		return &Refused{"NOT_APPROVED", "CONSUMED", "this permit was already used"}
+		return &Refused{Reason: "NOT_APPROVED", State: "CONSUMED", message: "this permit was already used"}
 	}
 
 	var err error

@@ -106,6 +106,9 @@ func TestConformanceCases(t *testing.T) {
 			Replayed      []bool
 			URL           string
 			BlockedReason string `json:"blocked_reason"`
+			Message       string
+			Change        string `json:"requested_change"`
+			Cause         string `json:"cancellation_cause"`
 		}
 	}
 	all := cases[gates]("gate.json")
@@ -141,6 +144,15 @@ func TestConformanceCases(t *testing.T) {
 				}
 				if pending, ok := err.(*approvals.Pending); ok && (pending.URL != c.URL || pending.BlockedReason != c.BlockedReason) {
 					t.Errorf("%+v", *pending)
+				}
+				if c.Message != "" {
+					equal(t, err.Error(), c.Message)
+				}
+				if held, ok := err.(interface{ RequestedChange() string }); ok {
+					equal(t, held.RequestedChange(), c.Change)
+				}
+				if refused, ok := err.(*approvals.Refused); ok {
+					equal(t, refused.CancellationCause, c.Cause)
 				}
 				outcome, reason, retryAfter := describeOutcome(err)
 				if outcome != c.Gate || c.Reason != nil && reason != *c.Reason || retryAfter != time.Duration(c.RetryAfter)*time.Second {

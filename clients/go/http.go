@@ -272,13 +272,13 @@ func (r *recorder) isBodyIncomplete(hasClientLeft bool) bool {
 // WriteError writes the JSON response for an error of a Gate: 202 for *Pending, 403 for *Denied and
 // *Refused, 400 for *InvalidOperation, and otherwise 503. Return from your handler after it.
 func WriteError(w http.ResponseWriter, err error) {
-	approvalFields := func(status string, approval *pb.Approval, reason string) map[string]string {
-		return map[string]string{
+	approvalFields := func(status string, approval *pb.Approval, reason string) map[string]any {
+		return map[string]any{
 			"status": status, "approval_id": approval.GetId(), "action": approval.GetAction(), "reason": reason,
 		}
 	}
-	errorFields := func(status, code, message string) map[string]string {
-		return map[string]string{"status": status, "code": code, "message": message}
+	errorFields := func(status, code, message string) map[string]any {
+		return map[string]any{"status": status, "code": code, "message": message}
 	}
 
 	var pending *Pending
@@ -286,7 +286,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	var invalid *InvalidOperation
 	var refused *Refused
 	var code int
-	var body map[string]string
+	var body map[string]any
 	switch {
 	case errors.As(err, &pending):
 		code, body = http.StatusAccepted, approvalFields("pending_approval", pending.Approval, pending.Approval.GetReason())
@@ -296,11 +296,17 @@ func WriteError(w http.ResponseWriter, err error) {
 		if pending.BlockedReason != "" {
 			body["blocked_reason"] = pending.BlockedReason
 		}
-		if question := pending.Approval.GetPreviousDenialReason(); question != "" {
-			body["previous_denial_reason"] = question
+		if reason := pending.Approval.GetPreviousDenialReason(); reason != "" {
+			body["previous_denial_reason"] = reason
+		}
+		if pending.RequestedChange() != "" {
+			body["change_requested"], body["message"] = true, pending.message(adviceWithoutWithdrawal)
 		}
 	case errors.As(err, &denied):
 		code, body = http.StatusForbidden, approvalFields("denied", denied.Approval, denied.Reason())
+		if denied.RequestedChange() != "" {
+			body["change_requested"], body["message"] = true, denied.Error()
+		}
 		// Rounded up, because a client that returns too early is refused again.
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(denied.RetryAfter.Seconds()))))
 	case errors.As(err, &invalid):

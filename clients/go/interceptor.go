@@ -76,9 +76,9 @@ func statusOf(err error) error {
 	var refused *Refused
 	switch {
 	case errors.As(err, &pending):
-		return statusWithReason(codes.FailedPrecondition, err, "APPROVAL_PENDING", pending.Approval.GetId())
+		return statusWithReason(codes.FailedPrecondition, pending.message(adviceWithoutWithdrawal), "APPROVAL_PENDING", pending.Approval.GetId())
 	case errors.As(err, &denied):
-		return statusWithReason(codes.PermissionDenied, err, "APPROVAL_DENIED", denied.Approval.GetId())
+		return statusWithReason(codes.PermissionDenied, denied.Error(), "APPROVAL_DENIED", denied.Approval.GetId())
 	case errors.As(err, &invalid):
 		return status.Error(codes.InvalidArgument, err.Error())
 	case errors.As(err, &refused):
@@ -89,8 +89,8 @@ func statusOf(err error) error {
 	return status.Error(codes.Unavailable, "the approval authority is unavailable")
 }
 
-func statusWithReason(code codes.Code, err error, reason, approvalID string) error {
-	held := status.New(code, err.Error())
+func statusWithReason(code codes.Code, message, reason, approvalID string) error {
+	held := status.New(code, message)
 	info := &errdetails.ErrorInfo{
 		Reason: reason, Domain: "approvals.v1", Metadata: map[string]string{"approval_id": approvalID},
 	}

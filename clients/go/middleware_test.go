@@ -72,7 +72,7 @@ func TestMiddleware(t *testing.T) {
 	}
 	for _, c := range cases[mistakes]("mistakes.json").Responses {
 		response := ask(c.Case)
-		var body map[string]string
+		var body map[string]any
 		if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ type mistakes struct {
 		Case       string
 		Status     int
 		RetryAfter string `json:"retry_after"`
-		Body       map[string]string
+		Body       map[string]any
 	}
 	Wait struct {
 		Wait, Deadline time.Duration

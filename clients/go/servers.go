@@ -220,7 +220,7 @@ func (s *servers) call(
 			if details.code == codes.InvalidArgument {
 				return &InvalidOperation{details.reason, "the authority refused the call: " + details.message}
 			}
-			return &Refused{details.reason, details.state, details.message}
+			return &Refused{details.reason, details.state, details.cause, details.message}
 		}
 
 		// If the deadline has cut this attempt short, a load balancer's earlier answer says more.
@@ -272,6 +272,7 @@ type errorDetails struct {
 	message     string
 	reason      string
 	state       string
+	cause       string
 	retryAfter  time.Duration
 	isTemporary bool
 }
@@ -283,7 +284,8 @@ func detailsOf(err error) errorDetails {
 	for _, detail := range status.Details() {
 		switch detail := detail.(type) {
 		case *errdetails.ErrorInfo:
-			details.reason, details.state = detail.GetReason(), detail.GetMetadata()["state"]
+			details.reason = detail.GetReason()
+			details.state, details.cause = detail.GetMetadata()["state"], detail.GetMetadata()["cause"]
 		case *errdetails.RetryInfo:
 			hasRetry = true
 			details.retryAfter = min(detail.GetRetryDelay().AsDuration(), time.Minute)

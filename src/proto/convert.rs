@@ -150,6 +150,7 @@ pub(crate) fn without_highlights(
         reader_view: None,
         change_requested: approval.is_change_requested(),
         previous_denial_reason: String::new(),
+        previous_change_requested: false,
         budget_excess: request
             .excess
             .as_deref()

@@ -128,8 +128,9 @@ impl ApprovalService {
             GateOutcome::Pending { approval, previous_denial } => {
                 let url = self.page_url(approval);
                 let mut approval = convert::for_requester(approval, policy)?;
-                if let Some(reason) = previous_denial {
-                    approval.previous_denial_reason = reason.to_string();
+                if let Some(denial) = previous_denial {
+                    approval.previous_denial_reason = denial.reason.to_string();
+                    approval.previous_change_requested = denial.is_change_requested;
                 }
                 GateAnswer::Pending { approval, url, blocked_reason }
             }

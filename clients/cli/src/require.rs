@@ -9,9 +9,10 @@ use std::{
 };
 
 use approval_api::{
+    ask_again::{self, KeySource},
     digest::{Context, ContextError},
     escape::Visible,
-    json, text_file,
+    json, question, text_file,
 };
 use approval_client::{
     Error, Operation, User, ValidOperation,
@@ -33,7 +34,7 @@ use super::{
         print_stderr, times,
     },
     parent::{Abandoned, Parent},
-    wait::is_decided_by,
+    wait::{is_decided_by, should_ask_again},
 };
 
 /// A server that is shutting down answers at once, so calls need a minimum interval.
@@ -45,6 +46,9 @@ const MAX_CALL_INTERVAL: Duration = Duration::from_mins(1);
 /// CI systems end a step that prints nothing, CircleCI after ten minutes.
 const PROGRESS_INTERVAL: Duration = Duration::from_mins(1);
 
+const LOST_REQUEST_ADVICE: &str = "another run with this key may have executed, so check that \
+    before you ask again";
+
 #[derive(Args)]
 #[command(after_help = "\
 The exit code is 0 only if the operation may be executed now, once. It is 3 while the request \
@@ -55,6 +59,9 @@ If a response is lost, a retry with the same --idempotency-key exits with 0 agai
 minutes, and is marked \"replayed\" in JSON. Retry only if you know that the operation was not \
 executed. Never use a key that an agent chose, such as the id of a tool call: by repeating it, \
 the agent could run the operation again on one approval.
+
+If a database failover ends the request during --wait, the command asks again. With \
+--idempotency-key it fails instead, because another run with that key may have executed.
 
 Examples:
   approvalctl require w1 delete_workspace --reason \"unused\" --wait 30m
@@ -157,21 +164,26 @@ impl Require {
 
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
-        let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
-        let repeat =
-            format!("an approval may have been used, so retry with --idempotency-key {key}");
+        let mut key = self.idempotency_key.map_or_else(Key::generate, Key::given);
+        let response = require(&authority, &mut validated, &mut key, wait, parent).await;
+        let repeat = format!(
+            "an approval may have been used, so retry with --idempotency-key {}",
+            key.value
+        );
 
-        let response = match require(&authority, &mut validated, &key, wait, parent).await {
+        let response = match response {
             Ok(response) => response,
             Err(RequireError::Abandoned(why)) => {
                 return Err(CommandFailure::new(Exit::Failure, why).about("not allowed"));
             }
             Err(RequireError::Call(error)) => {
+                let is_lost = should_ask_again(&error, KeySource::Generated);
                 let failure = describe_error(&authority, error).await;
                 return Err(match failure.exit {
                     // An earlier call with this key may have been permitted. Only the same key can
                     // find out.
                     Exit::TryAgain => failure.with_advice(&repeat),
+                    _ if is_lost => failure.with_advice(LOST_REQUEST_ADVICE),
                     _ => failure,
                 });
             }
@@ -200,6 +212,22 @@ impl Require {
     }
 }
 
+/// The idempotency key of a command's calls.
+pub(super) struct Key {
+    value: String,
+    source: KeySource,
+}
+
+impl Key {
+    pub(super) fn generate() -> Self {
+        Self { value: Uuid::new_v4().to_string(), source: KeySource::Generated }
+    }
+
+    fn given(value: String) -> Self {
+        Self { value, source: KeySource::Given }
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequireError {
     #[error(transparent)]
@@ -209,16 +237,16 @@ pub(super) enum RequireError {
 }
 
 /// Requests permission, and waits up to `wait` for a decision. Prints a line each minute, also
-/// during an outage.
+/// during an outage. It replaces `key` if it asks again.
 pub(super) async fn require(
     authority: &Authority,
     operation: &mut ValidOperation,
-    key: &str,
+    key: &mut Key,
     wait: Duration,
     parent: Parent,
 ) -> Result<RequireApprovalResponse, RequireError> {
     let started = Instant::now();
-    let mut decision = pin!(call_until_decided(authority, operation, key, wait, parent));
+    let mut decision = pin!(ask_until_decided(authority, operation, key, started + wait, parent));
     loop {
         if let Ok(response) = timeout(PROGRESS_INTERVAL, &mut decision).await {
             return response;
@@ -227,7 +255,31 @@ pub(super) async fn require(
     }
 }
 
-/// Repeats the call until the request is decided or `wait` is over.
+/// Waits for a request, and for a new one whenever a failover or a restore has ended it.
+async fn ask_until_decided(
+    authority: &Authority,
+    operation: &mut ValidOperation,
+    key: &mut Key,
+    end: Instant,
+    parent: Parent,
+) -> Result<RequireApprovalResponse, RequireError> {
+    let unbound = operation.clone();
+    loop {
+        let started = Instant::now();
+        match call_until_decided(authority, operation, &key.value, end, parent).await {
+            Err(RequireError::Call(error)) if should_ask_again(&error, key.source) => {
+                print_stderr(ask_again::NOTICE);
+            }
+            response => return response,
+        }
+
+        *operation = unbound.clone();
+        *key = Key::generate();
+        sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
+    }
+}
+
+/// Repeats the call until the request is decided, or until `end`.
 ///
 /// After the first response, no call can create a request. Otherwise one that was withdrawn, or
 /// that another job used, would return to the approvers. All calls share the key, so a lost
@@ -238,20 +290,21 @@ async fn call_until_decided(
     authority: &Authority,
     operation: &mut ValidOperation,
     key: &str,
-    wait: Duration,
+    end: Instant,
     parent: Parent,
 ) -> Result<RequireApprovalResponse, RequireError> {
     let gate = &authority.gate;
-    let end = Instant::now() + wait;
-
     let first = call_until_reachable(authority, operation, key, end, parent).await?;
 
     let approval = match answer::validate(operation, first.clone())? {
-        Answer::Pending(approval) if !wait.is_zero() => approval,
+        Answer::Pending(approval) if Instant::now() < end => approval,
         _ => return Ok(first),
     };
     let link = after(": ", &Visible(&first.url).to_string());
     print_stderr(&format!("waiting: {}{link}", pending(&approval, &first.blocked_reason)));
+    if let Some(objection) = objection(&approval) {
+        print_stderr(&objection);
+    }
 
     loop {
         let started = Instant::now();
@@ -325,9 +378,12 @@ pub(super) async fn report(
 
 /// Explains an error of [`require`].
 pub(super) async fn describe_error(authority: &Authority, error: Error) -> CommandFailure {
+    // The server's message for a cancellation has the cause.
+    let is_cancelled = error.cancellation_cause().is_some();
     let state = error.state();
     let failure = authority.request_failure(error).await;
     match (failure.exit, state) {
+        (Exit::StateChanged, _) if is_cancelled => failure.about("not allowed"),
         (Exit::StateChanged, Some(state)) => {
             let state = state.to_lowercase().replace("consumed", "used");
             let why = format!("not allowed: the request is now {}", Visible(&state));
@@ -343,6 +399,17 @@ fn pending(approval: &Approval, blocked_reason: &str) -> String {
         blocked_reason => format!("it cannot be approved: {}", Visible(blocked_reason)),
     };
     format!("{}; {then}", operation_for_requester(approval))
+}
+
+/// What an approver said about the request that a pending one repeats, and what to do about it.
+fn objection(approval: &Approval) -> Option<String> {
+    let withdraw = format!("withdraw {}", Visible(&approval.id));
+    let advice = format!(
+        "{} To withdraw it, run `{}`.",
+        question::ADVICE_WITH_WITHDRAWAL,
+        display::suggested_command(&approval.namespace, &withdraw)
+    );
+    question::sentences(approval, &advice)
 }
 
 /// A line for each note that an approver has added.
@@ -367,11 +434,15 @@ pub(super) fn describe_outcome(
             (None, format!("allowed: {what}; {advice}\n{}", notes(&approval)))
         }
         Answer::Pending(approval) => {
-            let denial = after(".", &display::previous_denial(&approval));
-            (Some(Exit::Held), format!("held: {}{denial}\n", pending(&approval, blocked_reason)))
+            let objection = after(". ", &objection(&approval).unwrap_or_default());
+            (Some(Exit::Held), format!("held: {}{objection}\n", pending(&approval, blocked_reason)))
         }
         Answer::Denied(denied) => {
             let what = operation_for_requester(&denied.approval);
+            if let Some(question) = question::sentences(&denied.approval, question::ADVICE) {
+                return (Some(Exit::Refused), format!("sent back: {what}. {question}\n"));
+            }
+
             let why = after(": ", &Visible(denied.reason()).to_string());
             let end = Timestamp::now().as_second() + denied.retry_after.as_secs().cast_signed();
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use approval_api::ask_again::{KeySource, RequestEnd};
 use approval_client::{
+    Error,
     proto::{Approval, ApprovalState},
     subscribe::{Message, Subject, Subscription, WatchApprovalsRequest},
 };
@@ -34,6 +36,12 @@ pub(crate) async fn is_decided_by(deadline: Instant, authority: &Authority, id: 
         }
     }
     false
+}
+
+/// Whether a waiting command makes a new request after this error about the one that it named.
+pub(crate) fn should_ask_again(error: &Error, key_source: KeySource) -> bool {
+    RequestEnd::of_error(&error.reason(), error.cancellation_cause().as_deref())
+        .should_ask_again(key_source)
 }
 
 /// The events of the caller's own requests, until a deadline.

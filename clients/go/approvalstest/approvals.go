@@ -220,6 +220,11 @@ func (s *service) approvalFor(request operation, id string) (*pb.Approval, error
 		}
 	}
 
+	for _, earlier := range s.approvals {
+		if earlier.ChangeRequested && isDuplicate(earlier, requested) && earlier.OnBehalfOf == requested.OnBehalfOf {
+			requested.PreviousChangeRequested, requested.PreviousDenialReason = true, earlier.Verdicts[0].Reason
+		}
+	}
 	s.approvals = append(s.approvals, requested)
 	return requested, nil
 }
@@ -262,6 +267,9 @@ func isDuplicate(a, b *pb.Approval) bool {
 }
 
 func wrongState(reason string, approval *pb.Approval) error {
-	state := strings.TrimPrefix(approval.State.String(), "APPROVAL_STATE_")
-	return errorWithInfo(codes.FailedPrecondition, reason, &errdetails.ErrorInfo{Reason: reason, Metadata: map[string]string{"state": state}})
+	metadata := map[string]string{"state": strings.TrimPrefix(approval.State.String(), "APPROVAL_STATE_")}
+	if reason == "NOT_APPROVED" && approval.Cancellation != nil {
+		metadata["cause"] = strings.TrimPrefix(approval.Cancellation.Cause.String(), "CANCELLATION_CAUSE_")
+	}
+	return errorWithInfo(codes.FailedPrecondition, reason, &errdetails.ErrorInfo{Reason: reason, Metadata: metadata})
 }

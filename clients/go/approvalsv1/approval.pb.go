@@ -811,6 +811,10 @@ type Approval struct {
 	// reason, if this request repeats one that was denied without a cooldown in the
 	// hour before. See DecideRequest.allow_retry.
 	PreviousDenialReason string `protobuf:"bytes,35,opt,name=previous_denial_reason,json=previousDenialReason,proto3" json:"previous_denial_reason,omitempty"`
+	// That denial only asked for a change, so previous_denial_reason is the approver's
+	// question. Don't tell the requester just to wait: the call needs a change, or
+	// something else must be done first.
+	PreviousChangeRequested bool `protobuf:"varint,45,opt,name=previous_change_requested,json=previousChangeRequested,proto3" json:"previous_change_requested,omitempty"`
 	// Its place in its series; unset if it belongs to none.
 	Series *SeriesStatus `protobuf:"bytes,36,opt,name=series,proto3" json:"series,omitempty"`
 	// Hints for showing the request to approvers.
@@ -1102,6 +1106,13 @@ func (x *Approval) GetPreviousDenialReason() string {
 		return x.PreviousDenialReason
 	}
 	return ""
+}
+
+func (x *Approval) GetPreviousChangeRequested() bool {
+	if x != nil {
+		return x.PreviousChangeRequested
+	}
+	return false
 }
 
 func (x *Approval) GetSeries() *SeriesStatus {
@@ -2231,7 +2242,7 @@ var File_approvals_v1_approval_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\n" +
-	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8d\x0e\n" +
+	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc9\x0e\n" +
 	"\bApproval\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -2275,7 +2286,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\n" +
 	"erase_time\x18! \x01(\v2\x1a.google.protobuf.TimestampR\teraseTime\x12)\n" +
 	"\x10change_requested\x18\" \x01(\bR\x0fchangeRequested\x124\n" +
-	"\x16previous_denial_reason\x18# \x01(\tR\x14previousDenialReason\x122\n" +
+	"\x16previous_denial_reason\x18# \x01(\tR\x14previousDenialReason\x12:\n" +
+	"\x19previous_change_requested\x18- \x01(\bR\x17previousChangeRequested\x122\n" +
 	"\x06series\x18$ \x01(\v2\x1a.approvals.v1.SeriesStatusR\x06series\x12?\n" +
 	"\rdisplay_hints\x18% \x01(\v2\x1a.approvals.v1.DisplayHintsR\fdisplayHints\x129\n" +
 	"\vreader_view\x18& \x01(\v2\x18.approvals.v1.ReaderViewR\n" +

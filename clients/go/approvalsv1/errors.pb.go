@@ -47,7 +47,8 @@ const (
 	ErrorReason_ERROR_REASON_APPROVAL_NOT_FOUND ErrorReason = 7
 	// The approval is not pending; metadata "state".
 	ErrorReason_ERROR_REASON_NOT_PENDING ErrorReason = 8
-	// The request can no longer be used or revoked; metadata "state".
+	// The request can no longer be used or revoked; metadata "state". If the gate
+	// finds it cancelled, also "cause": a CancellationCause without its prefix.
 	ErrorReason_ERROR_REASON_NOT_APPROVED ErrorReason = 9
 	// The approval was not denied; metadata "state".
 	ErrorReason_ERROR_REASON_NOT_DENIED ErrorReason = 10

@@ -27,14 +27,14 @@ MESSAGES = {
     ApprovalError("not now"): "not now",
     Pending(
         APPROVAL, url="https://approvals.example.com/approvals/a1", blocked_reason="nobody"
-    ): "approval a1 is pending",
+    ): "approval a1 is pending (approvers decide at https://approvals.example.com/approvals/a1)",
     Denied(APPROVAL, retry_after=1.5): "approval a1 was denied: too much",
     InvalidOperation("no user"): "no user",
     InvalidResponse("no outcome"): "no outcome",
     Unauthenticated("unknown token", reason="UNAUTHENTICATED"): "unknown token",
     Refused("it is stopped", reason="STOPPED"): "it is stopped",
     Unavailable("no answer", reason="DRAINING"): "no answer",
-    Closed("it was used", "NOT_APPROVED", state="CONSUMED"): "it was used",
+    Closed("it was cancelled", "NOT_APPROVED", state="CANCELLED", cancellation_cause="RESTORE"): "it was cancelled",
     SubscriptionError("CURSOR_EXPIRED", "too old"): "too old",
 }
 REBUILDS = {

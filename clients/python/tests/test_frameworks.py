@@ -60,11 +60,6 @@ def test_tools(run):
     assert len(later._channels) == 1, "the channels of closed loops are dropped"
 
 
-def test_model_reads_the_approvers_question():
-    pending = Pending(proto.Approval(id="a1", previous_denial_reason="Is there a backup?"))
-    assert "Is there a backup?" in tools.message_for_model(pending)
-
-
 def test_model_reads_why_a_request_cannot_be_approved():
     message = tools.message_for_model(Pending(proto.Approval(id="a1"), blocked_reason="too few approvers"))
     assert "cannot be approved: too few approvers" in message

@@ -23,6 +23,7 @@ from approval_client import (
     Unauthenticated,
     Unavailable,
 )
+from approval_client.tools import message_for_model
 from servers import cases
 
 GATES = cases("gate.json")
@@ -61,8 +62,20 @@ def describe_outcome(outcome):
             return {"gate": "invalid_response"}
 
 
+def describe_error(held):
+    return describe_outcome(held) | {
+        "message": str(held),
+        "model_message": message_for_model(held),
+        "requested_change": getattr(held, "requested_change", ""),
+        "cancellation_cause": getattr(held, "cancellation_cause", ""),
+    }
+
+
 def check(case, outcomes):
-    expected = {key: case[key] for key in ("gate", "reason", "retry_after", "url", "blocked_reason") if key in case}
+    keys = ("gate", "reason", "retry_after", "url", "blocked_reason", "message", "model_message")
+    expected = {key: case[key] for key in keys if key in case}
+    if case["gate"] != "permitted":
+        expected |= {key: case.get(key, "") for key in ("requested_change", "cancellation_cause")}
     assert len(outcomes) == case.get("attempts", 1)
     if "replayed" in case:
         assert [outcome.get("replayed") for outcome in outcomes] == case["replayed"], case["name"]
@@ -79,7 +92,7 @@ def failures_with_threads(run):
                 permit = gate.require(operation(case), case.get("approval_id"), idempotency_key=key)
                 outcomes.append(describe_outcome(permit))
             except ApprovalError as held:
-                outcomes.append(describe_outcome(held))
+                outcomes.append(describe_error(held))
         gate.close()
         return check(case, outcomes)
 
@@ -97,7 +110,7 @@ def failures_with_asyncio(run):
                 permit = await gate.require(operation(case), case.get("approval_id"), idempotency_key=key)
                 outcomes.append(describe_outcome(permit))
             except ApprovalError as held:
-                outcomes.append(describe_outcome(held))
+                outcomes.append(describe_error(held))
         await gate.close()
         return check(case, outcomes)
 

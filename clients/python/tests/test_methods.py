@@ -131,6 +131,8 @@ class Scenario:
         await self.put(self.w, self.b)
         with raises(Closed, reason="NOT_PENDING", state="CANCELLED"):
             await self.approver.decide(approval, "approve")
+        with raises(Closed, cancellation_cause="WORKSPACE_MOVED"):
+            await self.backend.require(self.operation, approval.id)
 
     async def approve(self):
         shown = await self.request()
@@ -163,7 +165,10 @@ class Scenario:
         assert list(map(state, history)) == ["DENIED", "CONSUMED", "CANCELLED", "WITHDRAWN"]
 
     async def delete(self):
+        sent_back = await self.request(context={"force": True})
+        await self.approver.decide(sent_back, "deny", reason="Dump it first", allow_retry=True)
         approval = await self.request(context={"force": True})
+        assert Pending(approval).requested_change == "Dump it first"
         with raises(Refused, reason="WORKSPACE_HAS_CHILDREN"):
             await self.admin.delete_workspace(self.b, **TENANT)
         await self.admin.delete_workspace(self.b, force=True, **TENANT)

@@ -1,21 +1,22 @@
 //! The errors of a call.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
+use approval_api::{escape::Sentence, question};
 use tonic::Status;
 use tonic_types::StatusExt;
 
-use crate::proto::{Approval, Decision};
+use crate::proto::Approval;
 
 /// Why an operation must not be executed. Tell the requester about `Pending` and `Denied`, and
 /// treat `Call` like your other errors.
 #[derive(Debug, thiserror::Error)]
 pub enum ApprovalError {
     /// The approval is pending. Retry the same operation later.
-    #[error("approval {} is pending", .0.approval.id)]
+    #[error("{0}")]
     Pending(Pending),
     /// An approver denied the request.
-    #[error("approval {} was denied", .0.approval.id)]
+    #[error("{0}")]
     Denied(Denied),
     /// The call failed. The variant tells a refusal, such as a stop, from an outage.
     #[error(transparent)]
@@ -35,6 +36,31 @@ pub struct Pending {
     pub blocked_reason: String,
 }
 
+impl Pending {
+    /// The approver's words, if they asked for a change to the request that this one repeats.
+    pub fn requested_change(&self) -> Option<&str> {
+        question::of(&self.approval)
+    }
+
+    /// The message, with this advice about any question.
+    pub(crate) fn message(&self, advice: &str) -> String {
+        let mut message = format!("approval {} is pending", self.approval.id);
+        if !self.url.is_empty() {
+            message += &format!(" (approvers decide at {})", Sentence(&self.url));
+        }
+        if let Some(sentences) = question::sentences(&self.approval, advice) {
+            message += &format!(". {sentences}");
+        }
+        message
+    }
+}
+
+impl fmt::Display for Pending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message(question::ADVICE_WITH_WITHDRAWAL))
+    }
+}
+
 /// The denial of a request.
 #[derive(Debug)]
 pub struct Denied {
@@ -47,11 +73,22 @@ pub struct Denied {
 impl Denied {
     /// The reason that the approver gave.
     pub fn reason(&self) -> &str {
-        self.approval
-            .verdicts
-            .iter()
-            .find(|verdict| verdict.decision() == Decision::Deny)
-            .map_or("", |verdict| &verdict.reason)
+        self.approval.denial_reason()
+    }
+
+    /// The approver's words, if they only asked for a change.
+    pub fn requested_change(&self) -> Option<&str> {
+        question::of(&self.approval)
+    }
+}
+
+impl fmt::Display for Denied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = &self.approval.id;
+        match question::sentences(&self.approval, question::ADVICE) {
+            Some(sentences) => write!(f, "approval {id} was sent back. {sentences}"),
+            None => write!(f, "approval {id} was denied: {}", Sentence(self.reason())),
+        }
     }
 }
 
@@ -93,8 +130,19 @@ impl Error {
     /// The state of the approval that the call named, such as `CONSUMED`, if that caused the error.
     /// If so, do not retry the call.
     pub fn state(&self) -> Option<String> {
+        self.metadata("state")
+    }
+
+    /// Why that approval was cancelled, if its state is `CANCELLED`: a `CancellationCause` without
+    /// its prefix. After `RESTORE`, you may make a new request if you know that you have never
+    /// used this approval.
+    pub fn cancellation_cause(&self) -> Option<String> {
+        self.metadata("cause")
+    }
+
+    fn metadata(&self, key: &str) -> Option<String> {
         match self {
-            Self::Refused(status) => status.get_details_error_info()?.metadata.remove("state"),
+            Self::Refused(status) => status.get_details_error_info()?.metadata.remove(key),
             Self::InvalidOperation(_)
             | Self::Unauthenticated(_)
             | Self::Unavailable(_)

@@ -2,6 +2,7 @@
 
 import { type JsonObject, toJson } from "@bufbuild/protobuf";
 import { type Approval, ApprovalSchema, Decision } from "./proto.js";
+import { ADVICE, ADVICE_WITH_WITHDRAWAL, asked, pendingMessage } from "./question.js";
 
 /**
  * The base of all errors. After any of them, do not execute the operation. It includes outages and
@@ -23,6 +24,8 @@ export class ApprovalError extends Error {
 /** Approval has been requested. Retry the same operation later. */
 export class Pending extends ApprovalError {
   override readonly name = "Pending";
+  /** The approver's words, if they asked for a change to the request that this one repeats. */
+  readonly requestedChange: string;
 
   constructor(
     readonly approval: Approval,
@@ -31,7 +34,8 @@ export class Pending extends ApprovalError {
     /** Why nobody can approve it, such as too few approvers. Empty if no obstacle is known. */
     readonly blockedReason = "",
   ) {
-    super(`approval ${approval.id} is pending`);
+    super(pendingMessage(approval, url, ADVICE_WITH_WITHDRAWAL));
+    this.requestedChange = approval.previousChangeRequested ? approval.previousDenialReason : "";
   }
 }
 
@@ -40,6 +44,8 @@ export class Denied extends ApprovalError {
   override readonly name = "Denied";
   /** The approver's reason. */
   readonly reason: string;
+  /** The same reason, if the approver only asked for a change. */
+  readonly requestedChange: string;
 
   constructor(
     /** The denied approval. Another user may have requested it. */
@@ -48,8 +54,10 @@ export class Denied extends ApprovalError {
     readonly retryAfter: number,
   ) {
     const reason = approval.verdicts.find((verdict) => verdict.decision === Decision.DENY)?.reason ?? "";
-    super(`approval ${approval.id} was denied: ${reason}`);
+    const verdict = approval.changeRequested ? `sent back. ${asked(reason, ADVICE)}` : `denied: ${reason}`;
+    super(`approval ${approval.id} was ${verdict}`);
     this.reason = reason;
+    this.requestedChange = approval.changeRequested ? reason : "";
   }
 }
 
@@ -83,15 +91,21 @@ export class Refused extends CallError {
 /** The approval that the call named is used or closed. Do not retry the call. */
 export class Closed extends Refused {
   override readonly name = "Closed";
+  /**
+   * Why it is "CANCELLED": a `CancellationCause` without its prefix. After "RESTORE", you may make a
+   * new request if you know that you have never used this approval.
+   */
+  readonly cancellationCause: string;
 
   constructor(
     message: string,
     reason: string,
     /** The state of the approval, such as "CONSUMED". */
     readonly state: string,
-    options?: ErrorOptions,
+    options?: ErrorOptions & { cancellationCause?: string },
   ) {
     super(message, reason, options);
+    this.cancellationCause = options?.cancellationCause ?? "";
   }
 }
 
@@ -134,14 +148,14 @@ export function messageForModel(held: ApprovalError): string {
     return `Not executed: ${held.message}. Do not repeat the call or work around it.`;
   }
 
-  if (held instanceof Pending && held.blockedReason) {
-    return `Not executed: ${held.message}, but it cannot be approved: ${held.blockedReason}. Tell the user.`;
-  }
-  const advice =
-    " It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments.";
-  if (held instanceof Pending && held.approval.previousDenialReason) {
-    const question = held.approval.previousDenialReason;
-    return `Not executed: ${held.message}. An approver denied the previous request: "${question}".${advice}`;
-  }
-  return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
+  if (held instanceof Pending) return pendingMessageForModel(held);
+  if (held instanceof Denied && held.requestedChange) return `Not executed: ${held.message}`;
+  return `Not executed: ${held.message}.`;
+}
+
+function pendingMessageForModel({ approval, url, blockedReason, requestedChange }: Pending): string {
+  const message = `Not executed: ${pendingMessage(approval, url, ADVICE).replace(/\.$/, "")}.`;
+  if (blockedReason) return `${message} It cannot be approved: ${blockedReason}. Tell the user.`;
+  if (requestedChange) return message;
+  return `${message} It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments.`;
 }

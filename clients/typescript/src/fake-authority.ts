@@ -185,6 +185,11 @@ export class FakeAuthority {
       displayHints: { missingApprovers: 1 },
       createTime: timestampNow(),
     });
+    const denial = own.findLast(({ state }) => state === ApprovalState.DENIED);
+    if (denial?.changeRequested) {
+      approval.previousChangeRequested = true;
+      approval.previousDenialReason = denial.verdicts[0]?.reason ?? "";
+    }
     this.approvals.push(approval);
     return approval;
   }
@@ -292,6 +297,9 @@ function invalid(message: string): ConnectError {
 /** Pass the approval if its state is the cause. */
 function refusal(reason: keyof typeof proto.ErrorReason, approval?: Approval): ConnectError {
   const code = ["FIELD_INVALID", "WORKSPACE_CYCLE"].includes(reason) ? Code.InvalidArgument : Code.FailedPrecondition;
-  const metadata = approval ? { state: ApprovalState[approval.state] } : {};
+  const metadata: Record<string, string> = approval ? { state: ApprovalState[approval.state] } : {};
+  if (reason === "NOT_APPROVED" && approval?.cancellation) {
+    metadata.cause = CancellationCause[approval.cancellation.cause];
+  }
   return new ConnectError(reason, code, undefined, [{ desc: ErrorInfoSchema, value: { reason, metadata } }]);
 }

@@ -6,6 +6,7 @@ import { isDisconnected, watchBodyLength } from "./body-length.js";
 import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
 import type { Operation } from "./operation.js";
+import { ADVICE, pendingMessage } from "./question.js";
 import {
   type Report,
   reportForIncomplete,
@@ -211,6 +212,8 @@ export function responseFor(held: ApprovalError): { status: number; headers: Rec
       ...(url && { url }),
       ...(blockedReason && { blocked_reason: blockedReason }),
       ...(previousDenialReason && { previous_denial_reason: previousDenialReason }),
+      // The sender of an HTTP request has no way to withdraw.
+      ...(held.requestedChange && { change_requested: true, message: pendingMessage(held.approval, url, ADVICE) }),
     };
     const body = { status: "pending_approval", approval_id: id, action, reason, ...details };
     return { status: 202, headers: {}, body };
@@ -220,7 +223,9 @@ export function responseFor(held: ApprovalError): { status: number; headers: Rec
     const { id, action } = held.approval;
     // Rounded up, because a client that returns too early is refused again.
     const headers = { "retry-after": String(Math.ceil(held.retryAfter)) };
-    return { status: 403, headers, body: { status: "denied", approval_id: id, action, reason: held.reason } };
+    const question = held.requestedChange && { change_requested: true, message: held.message };
+    const body = { status: "denied", approval_id: id, action, reason: held.reason, ...question };
+    return { status: 403, headers, body };
   }
 
   if (held instanceof InvalidOperation) {

@@ -207,7 +207,7 @@ export class Servers {
         if ((await currentHeaders()).authorization !== headers.authorization) continue;
       }
 
-      const { reason, state, retryAfter, isTemporary } = errorDetails(error);
+      const { reason, state, cancellationCause, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
       if (error.code === Code.Unauthenticated) {
         const message = `the authority rejected the credential: ${error.rawMessage}`;
@@ -222,7 +222,8 @@ export class Servers {
         const message = `the authority refused the call: ${error.rawMessage}`;
         if (error.code === Code.InvalidArgument) throw new InvalidOperation(message, reason, options);
         // Errors about an approval include its state.
-        throw state ? new Closed(message, reason, state, options) : new Refused(message, reason, options);
+        if (state) throw new Closed(message, reason, state, { ...options, cancellationCause });
+        throw new Refused(message, reason, options);
       }
 
       let outage = new Unavailable(`the authority is unavailable: ${error.rawMessage}`, reason, options);
@@ -250,6 +251,7 @@ export class Servers {
 export function errorDetails(error: ConnectError): {
   reason: string;
   state: string;
+  cancellationCause: string;
   retryAfter: number;
   isTemporary: boolean;
 } {
@@ -263,7 +265,8 @@ export function errorDetails(error: ConnectError): {
     // An error with a cause comes from the connection, not from a server.
     error.cause !== undefined;
   const retryAfter = retry?.retryDelay ? Math.min(Math.max(durationMs(retry.retryDelay), 0), 60_000) : 0;
-  return { reason: info?.reason ?? "", state: info?.metadata.state ?? "", retryAfter, isTemporary };
+  const { state = "", cause: cancellationCause = "" } = info?.metadata ?? {};
+  return { reason: info?.reason ?? "", state, cancellationCause, retryAfter, isTemporary };
 }
 
 /** The message for an HTTP 4xx that a retry would get again, unless it has a code of its own. */

@@ -35,14 +35,17 @@ const examples = [
   [new ApprovalError("not now"), {}],
   [
     new Pending(approval, "https://approvals.example.com", "no approvers"),
-    { blockedReason: "no approvers", approval: json, url: "https://approvals.example.com" },
+    { blockedReason: "no approvers", approval: json, url: "https://approvals.example.com", requestedChange: "" },
   ],
-  [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5 }],
+  [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5, requestedChange: "" }],
   [new InvalidOperation("no user"), { reason: "" }],
   [new InvalidResponse("no outcome"), { reason: "" }],
   [new Unauthenticated("unknown token", "UNAUTHENTICATED", options), { reason: "UNAUTHENTICATED" }],
   [new Refused("it is stopped", "STOPPED", options), { reason: "STOPPED" }],
-  [new Closed("used", "NOT_APPROVED", "CONSUMED", options), { reason: "NOT_APPROVED", state: "CONSUMED" }],
+  [
+    new Closed("cancelled", "NOT_APPROVED", "CANCELLED", { ...options, cancellationCause: "RESTORE" }),
+    { reason: "NOT_APPROVED", state: "CANCELLED", cancellationCause: "RESTORE" },
+  ],
   [new Unavailable("no answer", "DRAINING", options), { reason: "DRAINING" }],
   [new SubscriptionError("CURSOR_EXPIRED", "too old", options), { reason: "CURSOR_EXPIRED" }],
 ];
@@ -70,9 +73,4 @@ test("a model is told to ask again after an expiry, but not after a cancellation
 test("the model reads why a request cannot be approved", () => {
   const pending = new Pending(create(ApprovalSchema, { id: "a1" }), "", "too few approvers");
   assert.match(client.messageForModel(pending), /cannot be approved: too few approvers/);
-});
-
-test("a model reads the approver's question", () => {
-  const pending = new Pending(create(ApprovalSchema, { previousDenialReason: "Is there a backup?" }));
-  assert.match(client.messageForModel(pending), /Is there a backup\?/);
 });

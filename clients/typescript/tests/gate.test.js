@@ -33,8 +33,14 @@ async function describeOutcome(gate, asked, options) {
     const { replayed } = await gate.require(asked, options);
     return { gate: "permitted", replayed };
   } catch (held) {
-    if (held instanceof Pending) return { gate: "pending", url: held.url, blocked_reason: held.blockedReason };
-    if (held instanceof Denied) return { gate: "denied", reason: held.reason, retry_after: held.retryAfter };
+    const said = {
+      message: held.message,
+      model_message: messageForModel(held),
+      requested_change: held.requestedChange || undefined,
+      cancellation_cause: held.cancellationCause || undefined,
+    };
+    if (held instanceof Pending) return { gate: "pending", url: held.url, blocked_reason: held.blockedReason, ...said };
+    if (held instanceof Denied) return { gate: "denied", reason: held.reason, retry_after: held.retryAfter, ...said };
     const errors = {
       invalid_operation: InvalidOperation,
       refused: Refused,
@@ -43,7 +49,7 @@ async function describeOutcome(gate, asked, options) {
       invalid_response: InvalidResponse,
     };
     for (const [gate, kind] of Object.entries(errors)) {
-      if (held instanceof kind) return { gate, reason: held.reason, message: held.message };
+      if (held instanceof kind) return { gate, reason: held.reason, ...said };
     }
     throw held;
   }
@@ -59,9 +65,13 @@ test("conformance cases", { concurrency: true }, async (t) => {
       for (let attempt = 0; attempt < (each.attempts ?? 1); attempt++) {
         const outcome = await describeOutcome(gate, operation(each), options);
         assert.equal(outcome.gate, each.gate, outcome.message);
-        for (const key of ["reason", "url", "blocked_reason"]) if (key in each) assert.equal(outcome[key], each[key]);
+        for (const key of ["reason", "url", "blocked_reason", "message", "model_message"]) {
+          if (key in each) assert.equal(outcome[key], each[key]);
+        }
         if (each.replayed) assert.equal(outcome.replayed, each.replayed[attempt]);
-        assert.equal(outcome.retry_after, each.retry_after);
+        for (const key of ["retry_after", "requested_change", "cancellation_cause"]) {
+          assert.equal(outcome[key], each[key]);
+        }
       }
     }),
   );

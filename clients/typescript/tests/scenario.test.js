@@ -44,6 +44,7 @@ async function scenario(backend, approver, admin) {
   assert.equal(await state(moved), "PENDING");
   await put(w, b);
   await assert.rejects(approver.decide(moved, "approve"), { reason: "NOT_PENDING", state: "CANCELLED" });
+  await assert.rejects(backend.require(operation, { approvalId: moved.id }), { cancellationCause: "WORKSPACE_MOVED" });
 
   const shown = await request();
   const approve = (requestHash) => approver.decide({ namespace, id: shown.id, requestHash }, "approve");
@@ -65,6 +66,13 @@ async function scenario(backend, approver, admin) {
   assert.deepEqual(states, ["DENIED", "CONSUMED", "CANCELLED", "WITHDRAWN"]);
 
   const other = { context: { force: true } };
+  const sentBack = await request(other);
+  const question = { requestedChange: "Dump it first" };
+  await approver.decide(sentBack, "deny", { reason: "Dump it first", allowRetry: true });
+  const named = backend.require({ ...operation, ...other }, { approvalId: sentBack.id });
+  await assert.rejects(named, { name: "Denied", ...question });
+  await assert.rejects(backend.require({ ...operation, ...other }), { name: "Pending", ...question });
+
   const open = await request(other);
   await assert.rejects(admin.deleteWorkspace({ namespace, workspaceId: b }), { reason: "WORKSPACE_HAS_CHILDREN" });
   await admin.deleteWorkspace({ namespace, workspaceId: b, force: true });

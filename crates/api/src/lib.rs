@@ -9,6 +9,8 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+#[cfg(feature = "proto")]
+pub mod ask_again;
 pub mod digest;
 pub mod escape;
 #[cfg(feature = "proto")]
@@ -18,5 +20,7 @@ pub mod money;
 pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;
+#[cfg(feature = "proto")]
+pub mod question;
 pub mod selector;
 pub mod text_file;

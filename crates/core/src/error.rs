@@ -299,6 +299,11 @@ impl Error {
         }
     }
 
+    /// Why the approval that the call named was cancelled, for the metadata `cause`.
+    pub fn cancellation(&self) -> Option<&'static str> {
+        if let Self::Cancelled(cause) = self { Some(cause.as_str()) } else { None }
+    }
+
     /// An error for a single invalid field.
     pub fn invalid(field: &str, description: impl Into<String>) -> Self {
         Self::Invalid(vec![Violation { field: field.to_owned(), description: description.into() }])

@@ -12,7 +12,7 @@ pub use self::{
     ids::{
         SHORT_ID_DIGITS, confirmation_code, identifiers, namespace, short_id, suggested_command,
     },
-    outcome::{allows_retry, previous_denial, result, result_heading, was_stopped, why_cancelled},
+    outcome::{allows_retry, result, result_heading, was_stopped, why_cancelled},
     quorum::progress,
     request::{reasons, title_names_user},
     status::{

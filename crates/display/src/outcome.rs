@@ -1,9 +1,6 @@
 //! How an approval ended, and the result of its operation.
 
-use approval_api::{
-    escape::Visible,
-    proto::{Approval, ApprovalState, CancellationCause, OperationResult},
-};
+use approval_api::proto::{Approval, ApprovalState, CancellationCause, OperationResult};
 use prost_types::Timestamp as ProtoTimestamp;
 
 use crate::capitalised;
@@ -48,15 +45,6 @@ pub fn why_cancelled(approval: &Approval) -> &'static str {
 /// Whether an approval was denied without a cooldown.
 pub fn allows_retry(approval: &Approval) -> bool {
     approval.cooldown_end_time.is_some_and(|end| Some(end) == approval.decide_time)
-}
-
-/// A sentence for a requester who repeats an operation after a denial without a cooldown. It starts
-/// with a space. Empty if there was no such denial.
-pub fn previous_denial(approval: &Approval) -> String {
-    match approval.previous_denial_reason.as_str() {
-        "" => String::new(),
-        reason => format!(" An approver denied the previous request: \"{}\".", Visible(reason)),
-    }
 }
 
 /// The result of an approval's operation, or of an earlier run of it, as people read it.

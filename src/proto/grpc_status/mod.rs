@@ -127,8 +127,10 @@ fn with_message(error: &Error, mut message: String) -> Status {
     }
     let (kind, reason) = error.kind_and_reason();
     let mut details = ErrorDetails::new();
-    let metadata = error.metadata().map(|(key, value)| (key.to_owned(), value));
-    details.set_error_info(reason, DOMAIN, HashMap::from_iter(metadata));
+    let cause = error.cancellation().map(|cause| ("cause", cause.to_owned()));
+    let metadata = error.metadata().into_iter().chain(cause);
+    let metadata: HashMap<_, _> = metadata.map(|(key, value)| (key.to_owned(), value)).collect();
+    details.set_error_info(reason, DOMAIN, metadata);
     if kind == ErrorKind::Unavailable || matches!(error, Error::TooManyCalls(_)) {
         details.set_retry_info(Some(RETRY_AFTER));
     }

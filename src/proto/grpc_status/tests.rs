@@ -1,4 +1,4 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{
     names::{Action, Text},
@@ -111,7 +111,8 @@ fn every_error_maps_to_its_specified_status() {
         let info = details.error_info().unwrap();
         let code = to_status(error.clone()).code();
         let mut words = vec![format!("{}: {code:?} {}", variant_name(&error), info.reason)];
-        words.extend(info.metadata.iter().map(|(key, value)| format!("{key}={value}")));
+        let metadata: BTreeMap<_, _> = info.metadata.iter().collect();
+        words.extend(metadata.iter().map(|(key, value)| format!("{key}={value}")));
         words.extend(details.retry_info().map(|_| "retry".to_owned()));
         words.join(" ")
     });
@@ -285,7 +286,9 @@ fn error_documentation_matches_the_code() {
         .iter()
         .map(|error| {
             let details = details(error);
-            let metadata = details.error_info().unwrap().metadata.keys().cloned().collect();
+            // The row of `NOT_APPROVED` describes `cause`, which only some of its errors have.
+            let keys = details.error_info().unwrap().metadata.keys();
+            let metadata = keys.filter(|key| *key != "cause").cloned().collect();
             let retry = if details.retry_info().is_some() { "yes" } else { "no" };
             [name(to_status(error.clone()).code()), reason(error), metadata, retry.to_owned()]
         })

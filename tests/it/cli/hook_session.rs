@@ -163,6 +163,21 @@ async fn wake_gives_an_approvers_words_to_claude_but_not_to_codex() {
 }
 
 #[tokio::test]
+async fn agent_reads_a_question_when_it_is_asked_and_when_it_repeats_the_call() {
+    let session = Session::start().await;
+    session.alice.ask_for_change(&session.hold(&shell("one")).await, "Dump it first").await;
+
+    let woken = session.wake("claude", "1h").await;
+    assert!(woken.err.starts_with("An approver asked for a change. Change the call"), "{woken:?}");
+    assert!(woken.err.ends_with("> Dump it first\n"), "{woken:?}");
+
+    let repeated = session.gate(&shell("one"), "0s").await;
+    let held = "Held. An approver asked for a change: \"Dump it first\". Change the call, or do \
+        what they asked before you repeat it. Do not work around it.";
+    assert_eq!(refusal(&repeated).lines().last(), Some(held));
+}
+
+#[tokio::test]
 async fn wake_skips_decisions_that_the_gate_has_passed_on() {
     let session = Session::start().await;
     session.alice.deny(&session.hold(&shell("one")).await).await;

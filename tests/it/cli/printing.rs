@@ -214,6 +214,6 @@ async fn require_prints_the_reason_of_a_denial_that_allows_a_retry() {
     assert!(denied.out.contains("it can be requested again"), "{denied:?}");
     let again =
         Person::of("backend", server.address).runs(&["require", "w1", "delete_workspace"]).await;
-    assert!(again.out.contains("denied the previous request: \"back it up\""), "{again:?}");
+    assert!(again.out.contains("asked for a change: \"back it up\". Change the call"), "{again:?}");
     assert_eq!(again.code, Some(3));
 }

@@ -64,6 +64,24 @@ async fn long_wait_ends_with_its_own_request() {
 }
 
 #[tokio::test]
+async fn waiting_job_and_its_rerun_print_the_approvers_question() {
+    let Fixture { server, alice, .. } = Fixture::new().await;
+    let backend = Person::of("backend", server.address);
+    let question = "An approver asked for a change: \"Dump it first\". Change the call,";
+    let mut job = backend.types(&ASK);
+    job.shows("waiting: ").await;
+
+    alice.ask_for_change(&alice.newest().await.id, "Dump it first").await;
+    let (code, screen) = job.ends().await;
+    assert!(code == Some(5) && screen.contains(question), "{code:?}: {screen}");
+    assert!(screen.contains("sent back: ") && !screen.contains("denied"), "{screen}");
+
+    let rerun = backend.runs(&["require", "w1", "delete_workspace", "--wait", "1s"]).await;
+    let withdraw = format!("run `approvalctl withdraw {}`", alice.newest().await.id);
+    assert!(rerun.out.contains(question) && rerun.out.contains(&withdraw), "{rerun:?}");
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn long_wait_survives_outages_before_and_after_its_request() {
     let database = Database::new().await;

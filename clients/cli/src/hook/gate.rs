@@ -6,8 +6,9 @@ use std::{
     time::Duration,
 };
 
+use approval_api::ask_again::{self, KeySource};
 use approval_client::{
-    ApprovalError, Operation, User,
+    ApprovalError, Error, Operation, User,
     answer::{self, Answer},
     proto::{Approval, ApprovalState},
 };
@@ -27,8 +28,9 @@ use crate::{
     authority::{Authority, ConnectionArgs},
     environment::{state_dir, system_user},
     exit::{CommandFailure, Exit},
+    output::print_stderr,
     runtime::on_this_thread,
-    wait::is_decided_by,
+    wait::{is_decided_by, should_ask_again},
 };
 
 /// The agents' names for the event before a tool. After it, a request would waste an approval.
@@ -85,9 +87,24 @@ impl GateArgs {
             return Ok(Verdict::Allow);
         }
         call.check_directory()?;
-        on_this_thread(self.ask(connection, event, call, deadline, parent))
+
+        let mut notice = None;
+        let verdict =
+            on_this_thread(self.ask(connection, event, call, deadline, parent, &mut notice))?;
+        Ok(match (verdict, notice) {
+            // Last, because Claude Code shows its user only the first line of a refusal.
+            (Verdict::Refuse(reason), Some(notice)) => {
+                Verdict::Refuse(format!("{reason}\n({notice})"))
+            }
+            (Verdict::Allow, Some(notice)) => {
+                print_stderr(notice);
+                Verdict::Allow
+            }
+            (verdict, None) => verdict,
+        })
     }
 
+    /// Sets `notice` if a failover or a restore made it ask again.
     async fn ask(
         self,
         connection: ConnectionArgs,
@@ -95,6 +112,7 @@ impl GateArgs {
         mut call: ToolCall,
         deadline: Instant,
         parent: u32,
+        notice: &mut Option<&'static str>,
     ) -> Result<Verdict, CommandFailure> {
         let session = Session::new(event.session_id.as_deref());
         // An earlier identical call may have ended without an event. Do not attribute this call's
@@ -107,36 +125,45 @@ impl GateArgs {
         let operation = self.operation(&authority, call.action())?;
         let operation = operation.reason(reason::of(&masked).as_str()).context(&masked);
         let request = operation.validate()?;
-        // Never use the tool call's id as the key. The model chooses it, and a repeated key would
-        // replay the approval and run the command again.
-        let response = authority.gate.require_with_key(&request, &Uuid::new_v4().to_string()).await;
-        let response = match response {
-            Ok(response) => response,
-            Err(error) => return Err(authority.request_failure(error).await),
-        };
-        let url = response.url.clone();
-        let blocked_reason = response.blocked_reason.clone();
-        let answer = match answer::validate(&request, response)? {
-            Answer::Pending(approval) if !blocked_reason.is_empty() => {
-                return Ok(Verdict::Refuse(message::unapprovable(&approval, &blocked_reason)));
-            }
-            Answer::Pending(approval) => {
-                let record = session.add_waiting(&approval.id);
-                let is_decided = is_decided_by(deadline, &authority, &approval.id).await;
-                if record.is_some_and(|record| !session.take_waiting(&record)) {
-                    // The turn has ended, and `wake` has taken over.
-                    return Ok(Verdict::Refuse(message::held(&approval, &url)));
+        let (answer, url) = loop {
+            // Never use the tool call's id as the key. The model chooses it, and a repeated key
+            // would replay the approval and run the command again.
+            let key = Uuid::new_v4().to_string();
+            let response = match authority.gate.require_with_key(&request, &key).await {
+                Ok(response) => response,
+                Err(error) => return Err(authority.request_failure(error).await),
+            };
+            let url = response.url.clone();
+            let blocked_reason = response.blocked_reason.clone();
+            let approval = match answer::validate(&request, response)? {
+                Answer::Pending(approval) if !blocked_reason.is_empty() => {
+                    return Ok(Verdict::Refuse(message::unapprovable(&approval, &blocked_reason)));
                 }
-                if is_decided {
-                    check_agent_is_waiting(parent)?;
-                    check_branch(&call, &authority, &approval.id).await?;
-                    consume(&authority, operation, &approval.id).await?
-                } else {
-                    Answer::Pending(with_new_verdicts(&authority, approval).await)
-                }
+                Answer::Pending(approval) => approval,
+                answer => break (answer, url),
+            };
+
+            let record = session.add_waiting(&approval.id);
+            let is_decided = is_decided_by(deadline, &authority, &approval.id).await;
+            if record.is_some_and(|record| !session.take_waiting(&record)) {
+                // The turn has ended, and `wake` has taken over.
+                return Ok(Verdict::Refuse(message::held(&approval, &url)));
             }
-            answer => answer,
+            if !is_decided {
+                break (Answer::Pending(with_new_verdicts(&authority, approval).await), url);
+            }
+
+            check_agent_is_waiting(parent)?;
+            check_branch(&call, &authority, &approval.id).await?;
+            match consume(&authority, operation.clone(), &approval.id).await {
+                Ok(answer) => break (answer, url),
+                Err(error) if should_ask_again(&error, KeySource::Generated) => {
+                    *notice = Some(ask_again::NOTICE);
+                }
+                Err(error) => return Err(authority.failure(error)),
+            }
         };
+
         match answer {
             Answer::Permitted(None) => Ok(Verdict::Allow),
             Answer::Permitted(Some(approval)) => {
@@ -250,15 +277,11 @@ async fn check_branch(
 }
 
 /// Consumes this approval and no other, so that an expired request is not made again.
-async fn consume(
-    authority: &Authority,
-    operation: Operation,
-    id: &str,
-) -> Result<Answer, CommandFailure> {
+async fn consume(authority: &Authority, operation: Operation, id: &str) -> Result<Answer, Error> {
     match authority.gate.require(operation).approval_id(id).await {
         Ok(permit) => Ok(Answer::Permitted(permit.approval().cloned().map(Box::new))),
         Err(ApprovalError::Pending(pending)) => Ok(Answer::Pending(pending.approval)),
         Err(ApprovalError::Denied(denied)) => Ok(Answer::Denied(denied)),
-        Err(ApprovalError::Call(error)) => Err(authority.failure(error)),
+        Err(ApprovalError::Call(error)) => Err(error),
     }
 }

@@ -2,7 +2,10 @@
 
 use std::io::{self, Write};
 
-use approval_api::escape::{Sentence, Visible, is_blank, prose};
+use approval_api::{
+    escape::{Sentence, Visible, is_blank, prose},
+    question,
+};
 use approval_client::proto::{Approval, Decision, context::context};
 use approval_display as display;
 use serde_json::json;
@@ -14,6 +17,8 @@ pub(super) const WAITING: &str = "Waiting for approval";
 
 const HELD: &str =
     "Held. Do not repeat it now or work around it; continue with other work, or end your turn.";
+
+const NO_WORKAROUND: &str = "Do not work around it.";
 
 const REPEAT: &str = "Repeat this call, unchanged and in the same directory, if it is still \
     wanted. This message grants no permission: the hook will check the call again, and let it run \
@@ -28,12 +33,15 @@ const MAX_QUOTED_CALL_BYTES: usize = 2_000;
 
 /// Claude Code shows its user only the first line of a refusal, so that line has the link.
 pub(super) fn held(approval: &Approval, url: &str) -> String {
-    let request = operation(approval)
-        + &after("; ", &display::progress(approval))
-        + &display::previous_denial(approval);
+    let request = operation(approval) + &after("; ", &display::progress(approval));
+    let advice = match (question::of(approval), question::sentences(approval, question::ADVICE)) {
+        (Some(_), Some(question)) => format!("Held. {question} {NO_WORKAROUND}"),
+        (None, Some(denial)) => format!("{denial}\n{HELD}"),
+        (_, None) => HELD.to_owned(),
+    };
     match url {
-        "" => format!("{WAITING}: {request}\n{HELD}"),
-        url => format!("{WAITING}: {}\n{request}\n{HELD}", Sentence(url)),
+        "" => format!("{WAITING}: {request}\n{advice}"),
+        url => format!("{WAITING}: {}\n{request}\n{advice}", Sentence(url)),
     }
 }
 
@@ -43,12 +51,28 @@ pub(super) fn unapprovable(approval: &Approval, blocked_reason: &str) -> String 
 
 /// An empty `reason` is left out.
 pub(super) fn denied(approval: &Approval, reason: &str) -> String {
-    let advice = if display::allows_retry(approval) {
-        "You may ask again once you have addressed the approver's reason. Do not work around it."
+    let advice = if approval.change_requested && reason.is_empty() {
+        format!("An approver asked for a change. Repeat the call to read it. {NO_WORKAROUND}")
+    } else if approval.change_requested {
+        format!("An approver asked for a change. {} {NO_WORKAROUND}", question::ADVICE)
+    } else if display::allows_retry(approval) {
+        format!(
+            "Denied. You may ask again once you have addressed the approver's reason. \
+            {NO_WORKAROUND}"
+        )
     } else {
-        "Do not repeat it or work around it; continue with other work, or end your turn."
+        "Denied. Do not repeat it or work around it; continue with other work, or end your turn."
+            .to_owned()
     };
-    format!("Denied. {advice}\n{}{}", operation(approval), quotation(reason))
+    format!("{advice}\n{}{}", operation(approval), quotation(reason))
+}
+
+/// The message for a held call whose request a failover or a restore has ended. `request` names it.
+pub(super) fn ask_again(request: &str) -> String {
+    format!(
+        "A database failover or restore has ended this request, and your call has not run. Repeat \
+        the call if it is still wanted, so that approvers are asked again.\n{request}"
+    )
 }
 
 /// The message for a request that was approved after its call had been refused. It claims no

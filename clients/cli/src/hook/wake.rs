@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{Approval, ApprovalState, Decision, GetApprovalRequest};
+use approval_api::ask_again::{KeySource, RequestEnd};
+use approval_client::proto::{Approval, ApprovalState, GetApprovalRequest};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
@@ -14,7 +15,7 @@ use super::{BLOCKING_EXIT, agent::Agent, ignore, message, payload, session::Sess
 use crate::{
     authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
-    output::{plain, print_stderr},
+    output::{describe::operation, plain, print_stderr},
     runtime::on_this_thread,
     wait::Changes,
 };
@@ -85,13 +86,11 @@ impl Wake {
             let mut problem = None;
             for id in session.pending() {
                 match find(&authority, &id).await {
-                    Ok(None) => {
-                        session.take_pending(&id);
-                    }
-                    Ok(Some(approval)) => {
+                    Ok(found) => {
                         waiter.get_or_insert_with(|| session.become_waiter());
-                        if approval.state() != ApprovalState::Pending && session.take_pending(&id) {
-                            messages.extend(announcement(self.agent, &approval));
+                        let state = found.as_ref().map(Approval::state);
+                        if state != Some(ApprovalState::Pending) && session.take_pending(&id) {
+                            messages.extend(announcement(self.agent, &id, found.as_ref()));
                         }
                     }
                     Err(failure) if failure.exit == Exit::TryAgain => {
@@ -137,14 +136,20 @@ async fn find(authority: &Authority, id: &str) -> Result<Option<Approval>, Comma
     }
 }
 
-fn announcement(agent: Agent, approval: &Approval) -> Option<String> {
+fn announcement(agent: Agent, id: &str, found: Option<&Approval>) -> Option<String> {
+    // The session forgets a request when a call is allowed, so this call has not run.
+    let end = found.map_or(RequestEnd::NotFound, RequestEnd::of_approval);
+    if end.should_ask_again(KeySource::Generated) {
+        return Some(message::ask_again(&found.map_or_else(|| id.to_owned(), operation)));
+    }
+
+    let approval = found?;
     match approval.state() {
         ApprovalState::Approved => Some(message::repeat(approval)),
         ApprovalState::Denied => {
-            let denial = approval.verdicts.iter().find(|v| v.decision() == Decision::Deny);
             // Codex presents the message as the user's own words.
-            let denial = if agent == Agent::Claude { denial } else { None };
-            Some(message::denied(approval, denial.map_or("", |verdict| &verdict.reason)))
+            let reason = if agent == Agent::Claude { approval.denial_reason() } else { "" };
+            Some(message::denied(approval, reason))
         }
         ApprovalState::Expired => Some(message::closed(approval, "has expired")),
         ApprovalState::Withdrawn => Some(message::closed(approval, "was withdrawn")),

@@ -8,7 +8,6 @@ use approval_client::{
 };
 use clap::Args;
 use tokio::process::Command;
-use uuid::Uuid;
 
 use self::{
     input::Input,
@@ -20,7 +19,7 @@ use crate::{
     output::{describe, print_stderr},
     parent::Parent,
     require::{
-        RequestArgs, RequireError, describe_error, describe_outcome, notes, report, require,
+        Key, RequestArgs, RequireError, describe_error, describe_outcome, notes, report, require,
     },
 };
 
@@ -135,9 +134,9 @@ async fn ask(
 ) -> Result<Option<Box<Approval>>, CommandFailure> {
     let wait = request.wait;
     let mut operation = request.into_operation(&authority.namespace)?;
-    let key = Uuid::new_v4().to_string();
+    let mut key = Key::generate();
 
-    let response = match require(authority, &mut operation, &key, wait, parent).await {
+    let response = match require(authority, &mut operation, &mut key, wait, parent).await {
         Ok(response) => response,
         Err(RequireError::Abandoned(why)) => {
             return Err(CommandFailure::new(Exit::Failure, why).about("the command did not run"));

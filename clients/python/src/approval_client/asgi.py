@@ -6,8 +6,8 @@ import logging
 import math
 from collections.abc import Awaitable, Callable
 
-from . import proto
-from .errors import ApprovalError, Denied, InvalidOperation, Pending, Refused
+from . import proto, question
+from .errors import ApprovalError, Denied, InvalidOperation, Pending, Refused, pending_message
 from .exchange import Exchange, Message, Receive, Scope, Send
 
 log = logging.getLogger(__package__)
@@ -80,7 +80,7 @@ def _runs_on_asyncio() -> bool:
     return True
 
 
-def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
+def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, object]]:
     match held:
         case Pending():
             fields = _approval_fields("pending_approval", held.approval, held.approval.reason)
@@ -89,9 +89,16 @@ def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
                 "blocked_reason": held.blocked_reason,
                 "previous_denial_reason": held.approval.previous_denial_reason,
             }
-            return 202, fields | {name: value for name, value in details.items() if value}
+            fields |= {name: value for name, value in details.items() if value}
+            if held.requested_change:
+                # The sender of an HTTP request has no way to withdraw.
+                fields |= {"change_requested": True, "message": pending_message(held, question.ADVICE)}
+            return 202, fields
         case Denied():
-            return 403, _approval_fields("denied", held.approval, held.reason)
+            fields = _approval_fields("denied", held.approval, held.reason)
+            if held.requested_change:
+                fields |= {"change_requested": True, "message": str(held)}
+            return 403, fields
         case InvalidOperation():
             return 400, {"status": "invalid", "code": held.reason or "FIELD_INVALID", "message": str(held)}
     log.warning("an operation is held: %s", held)
@@ -102,5 +109,5 @@ def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
     return 503, {"status": "unavailable", "code": "UNAVAILABLE", "message": "the approval authority is unavailable"}
 
 
-def _approval_fields(status: str, approval: proto.Approval, reason: str) -> dict[str, str]:
+def _approval_fields(status: str, approval: proto.Approval, reason: str) -> dict[str, object]:
     return {"status": status, "approval_id": approval.id, "action": approval.action, "reason": reason}

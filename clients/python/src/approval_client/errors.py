@@ -1,6 +1,6 @@
 """The errors of the client."""
 
-from . import proto
+from . import proto, question
 
 
 class ApprovalError(Exception):
@@ -26,9 +26,18 @@ class Pending(ApprovalError):
         """The approval's page, for people. Empty if the authority has no inbox page."""
         self.blocked_reason = blocked_reason
         """Why nobody can approve it, such as too few approvers. Empty if no obstacle is known."""
+        self.requested_change = approval.previous_denial_reason if approval.previous_change_requested else ""
+        """The approver's words, if they asked for a change to the request that this one repeats."""
 
     def __str__(self) -> str:
-        return f"approval {self.approval.id} is pending"
+        return pending_message(self, question.ADVICE_WITH_WITHDRAWAL)
+
+
+def pending_message(pending: Pending, advice: str) -> str:
+    """The message, with this advice about any question."""
+    link = f" (approvers decide at {pending.url})" if pending.url else ""
+    previous = question.about_previous_request(pending.approval, advice)
+    return f"approval {pending.approval.id} is pending{link}" + (previous and f". {previous}")
 
 
 class Denied(ApprovalError):
@@ -41,10 +50,14 @@ class Denied(ApprovalError):
         """The denied approval. Another user may have requested it."""
         self.reason = next(iter(denials), "")
         """The approver's reason."""
+        self.requested_change = self.reason if approval.change_requested else ""
+        """The same reason, if the approver only asked for a change."""
         self.retry_after = retry_after
         """How long the same request stays denied, in seconds."""
 
     def __str__(self) -> str:
+        if self.approval.change_requested:
+            return f"approval {self.approval.id} was sent back. {question.asked(self.reason, question.ADVICE)}"
         return f"approval {self.approval.id} was denied: {self.reason}"
 
 
@@ -74,11 +87,15 @@ class Refused(_CallError):
 class Closed(Refused):
     """The approval that the call named is used or closed. Do not retry the call."""
 
-    def __init__(self, message: str, reason: str, state: str) -> None:
+    def __init__(self, message: str, reason: str, state: str, cancellation_cause: str = "") -> None:
         super().__init__(message, reason)
-        self.args = (message, reason, state)
+        self.args = (message, reason, state, cancellation_cause)
         self.state = state
         """The state of the approval, such as "CONSUMED"."""
+        self.cancellation_cause = cancellation_cause
+        """Why it is "CANCELLED": a CancellationCause without its prefix. After "RESTORE", you may
+        make a new request if you know that you have never used this approval.
+        """
 
 
 class Unauthenticated(_CallError):

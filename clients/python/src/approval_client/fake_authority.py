@@ -128,6 +128,10 @@ class _Namespace:
             approvals_required=1,
             display_hints=proto.DisplayHints(missing_approvers=1),
         )
+        denials = [one for one in self._approvals.values() if is_own(one) and one.state == proto.APPROVAL_STATE_DENIED]
+        if denials and denials[-1].change_requested:
+            approval.previous_change_requested = True
+            approval.previous_denial_reason = denials[-1].verdicts[0].reason
         approval.create_time.GetCurrentTime()
         self._approvals[approval.id] = approval
         self._on_request(approval)
@@ -293,7 +297,10 @@ def _set_state(approval: proto.Approval, state: proto.ApprovalState) -> None:
 
 def _wrong_state(approval: proto.Approval, reason: str) -> Closed:
     state = proto.ApprovalState.Name(approval.state).removeprefix("APPROVAL_STATE_")
-    return Closed(f"the approval is {state.lower()}", reason, state)
+    cause = ""
+    if reason == "NOT_APPROVED" and approval.HasField("cancellation"):
+        cause = proto.CancellationCause.Name(approval.cancellation.cause).removeprefix("CANCELLATION_CAUSE_")
+    return Closed(f"the approval is {state.lower()}", reason, state, cause)
 
 
 def _clean_name(name: str) -> str:

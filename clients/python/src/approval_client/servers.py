@@ -183,7 +183,7 @@ class Attempts:
 
     def failed(self, error: grpc.RpcError) -> float:
         """The delay before the next attempt, in seconds. Raises ApprovalError after the last."""
-        code, details, (reason, state, retry_after) = error.code(), error.details(), error_details(error)
+        code, details, (reason, metadata, retry_after) = error.code(), error.details(), error_details(error)
         if code == grpc.StatusCode.UNAUTHENTICATED and not self.has_renewed_token:
             # Only once, because a function may sign a new token every time.
             self.has_renewed_token = True
@@ -209,7 +209,9 @@ class Attempts:
             if code == grpc.StatusCode.INVALID_ARGUMENT:
                 raise InvalidOperation(message, reason)
             # Errors about an approval include its state.
-            raise Closed(message, reason, state) if state else Refused(message, reason)
+            if state := metadata.get("state"):
+                raise Closed(message, reason, state, metadata.get("cause", ""))
+            raise Refused(message, reason)
 
         outage = Unavailable(f"the authority is unavailable: {self.servers.describe(self.connection, error)}", reason)
         if self.foreign_error and not reason and time.monotonic() >= self.end:
@@ -241,21 +243,22 @@ class Backoff:
         return delay
 
 
-def error_details(error: grpc.RpcError) -> tuple[str, str, float | None]:
-    """The authority's ErrorReason, the approval's state if that caused the error, and the requested
-    retry delay in seconds, at most a minute.
+def error_details(error: grpc.RpcError) -> tuple[str, dict[str, str], float | None]:
+    """The authority's ErrorReason, its metadata, and the requested retry delay in seconds, at most
+    a minute.
     """
-    status, reason, state, retry_after = status_pb2.Status(), "", "", None
+    status, reason, retry_after = status_pb2.Status(), "", None
+    metadata: dict[str, str] = {}
     details = [value for key, value in error.trailing_metadata() or () if key == "grpc-status-details-bin"]
     for value in details:
         status.ParseFromString(value)
     for detail in status.details:
         info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
         if detail.Unpack(info):
-            reason, state = info.reason, info.metadata.get("state", "")
+            reason, metadata = info.reason, dict(info.metadata)
         elif detail.Unpack(retry):
             retry_after = min(max(retry.retry_delay.ToTimedelta().total_seconds(), 0), 60)
-    return reason, state, retry_after
+    return reason, metadata, retry_after
 
 
 def http_rejection(error: grpc.RpcError) -> str | None:

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, get_type_hints
 
-from . import proto
+from . import proto, question
 from .arguments import is_declared
-from .errors import ApprovalError, Closed, InvalidOperation, Pending, Refused
+from .errors import ApprovalError, Closed, Denied, InvalidOperation, Pending, Refused, pending_message
 from .gate import AsyncGate, AsyncPermit, Gate
 from .operation import Operation
 from .tool_call import ARGUMENTS_CHANGED, ARGUMENTS_CHANGED_REPORT, ToolCall, report_for
@@ -30,13 +30,24 @@ def message_for_model(held: ApprovalError) -> str:
         return f"Not executed: {held}. Do not repeat the call unless the user asks you to."
     if reason == "REFUSED_BY_POLICY":
         return f"Not executed: {held}. Do not repeat the call or work around it."
-    if isinstance(held, Pending) and held.blocked_reason:
-        return f"Not executed: {held}, but it cannot be approved: {held.blocked_reason}. Tell the user."
+    if isinstance(held, Pending):
+        return _pending_message_for_model(held)
+    if isinstance(held, Denied) and held.requested_change:
+        return f"Not executed: {held}"
+    return f"Not executed: {held}."
+
+
+def _pending_message_for_model(pending: Pending) -> str:
+    message = f"Not executed: {pending_message(pending, question.ADVICE).removesuffix('.')}."
+    if pending.blocked_reason:
+        return f"{message} It cannot be approved: {pending.blocked_reason}. Tell the user."
+    if pending.requested_change:
+        return message
     # A model that reads "call again later" calls again at once.
-    advice = " It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments."
-    if isinstance(held, Pending) and held.approval.previous_denial_reason:
-        advice = f' An approver denied the previous request: "{held.approval.previous_denial_reason}".{advice}'
-    return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
+    return (
+        f"{message} It needs a person's approval. Do not repeat the call now. "
+        "After their approval, repeat it with the same arguments."
+    )
 
 
 def pending_details(pending: Pending, origin: str) -> dict[str, str]:

@@ -11,6 +11,9 @@
 //! | 400 | `{"status":"invalid","code","message"}` | the operation is invalid; the message says why |
 //! | 503 | `{"status":"unavailable","code","message"}` | the authority is unavailable, rejects your credential or sends an invalid response; the log says why |
 //!
+//! If an approver has asked for a change, the first two also have `"change_requested":true`, and a
+//! `message` that quotes the approver and says what to do.
+//!
 //! **Authenticate and authorise before this layer.** It uses the approval before it passes the
 //! request on. If a later check refuses the user, the approval is used up and nothing was executed.
 //!
@@ -39,6 +42,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::question;
 use futures_util::TryFutureExt;
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use hyper::body::Body;
@@ -253,10 +257,18 @@ fn status_and_body(held: &ApprovalError) -> (StatusCode, serde_json::Value) {
                     body[name] = value.as_str().into();
                 }
             }
+            if pending.requested_change().is_some() {
+                // The sender of an HTTP request has no way to withdraw.
+                add_question(&mut body, pending.message(question::ADVICE));
+            }
             (StatusCode::ACCEPTED, body)
         }
         ApprovalError::Denied(denied) => {
-            (StatusCode::FORBIDDEN, approval_body("denied", &denied.approval, denied.reason()))
+            let mut body = approval_body("denied", &denied.approval, denied.reason());
+            if denied.requested_change().is_some() {
+                add_question(&mut body, denied.to_string());
+            }
+            (StatusCode::FORBIDDEN, body)
         }
         ApprovalError::Call(Error::InvalidOperation(why)) => {
             (StatusCode::BAD_REQUEST, error_body("invalid", "FIELD_INVALID", why))
@@ -290,6 +302,11 @@ fn approval_body(status: &str, approval: &Approval, reason: &str) -> serde_json:
         "action": approval.action,
         "reason": reason,
     })
+}
+
+fn add_question(body: &mut serde_json::Value, message: String) {
+    body["change_requested"] = true.into();
+    body["message"] = message.into();
 }
 
 fn error_body(status: &str, code: &str, message: &str) -> serde_json::Value {

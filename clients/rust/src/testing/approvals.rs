@@ -22,7 +22,7 @@ impl State {
         operation: &ValidOperation,
     ) -> Result<proto::PrepareApprovalResponse, Status> {
         let index = self.join_or_create(operation)?;
-        let approval = Some(self.approvals[index].clone());
+        let approval = Some(self.for_requester(index, operation));
         Ok(proto::PrepareApprovalResponse { approval, ..Default::default() })
     }
 
@@ -57,7 +57,7 @@ impl State {
 
         Ok(proto::RequireApprovalResponse {
             outcome: outcome.into(),
-            approval: Some(approval.clone()),
+            approval: Some(self.for_requester(index, operation)),
             replayed: consumed.is_some(),
             ..Default::default()
         })
@@ -170,6 +170,20 @@ impl State {
         }
         approval.result = request.result;
         Ok(proto::ReportResultResponse { approval: Some(approval.clone()) })
+    }
+
+    /// An approval as the gate returns it, with any question about the request that it repeats.
+    fn for_requester(&self, index: usize, operation: &ValidOperation) -> Approval {
+        let mut approval = self.approvals[index].clone();
+        let mut earlier = self.approvals[..index].iter();
+        let denial = earlier
+            .rfind(|one| one.state() == ApprovalState::Denied && is_own(one, operation))
+            .filter(|denial| denial.change_requested);
+        if let (Some(denial), ApprovalState::Pending) = (denial, approval.state()) {
+            denial.denial_reason().clone_into(&mut approval.previous_denial_reason);
+            approval.previous_change_requested = true;
+        }
+        approval
     }
 
     /// An approval as the calls that read return it. Everybody may decide.
@@ -298,7 +312,11 @@ fn is_own(approval: &Approval, operation: &ValidOperation) -> bool {
 
 fn wrong_state(reason: &str, approval: &Approval) -> Status {
     let state = approval.state().as_str_name().trim_start_matches("APPROVAL_STATE_");
-    let metadata = HashMap::from([("state".to_owned(), state.to_owned())]);
+    let mut metadata = HashMap::from([("state".to_owned(), state.to_owned())]);
+    if let (Some(cancellation), "NOT_APPROVED") = (&approval.cancellation, reason) {
+        let cause = cancellation.cause().as_str_name().trim_start_matches("CANCELLATION_CAUSE_");
+        metadata.insert("cause".to_owned(), cause.to_owned());
+    }
     let details = ErrorDetails::with_error_info(reason, "approvals.v1", metadata);
     Status::with_error_details(
         Code::FailedPrecondition,

@@ -3,7 +3,7 @@
 use prost_types::Timestamp;
 
 use super::{
-    Approval, Event, Highlight, Notice, PolicyChange, PossibleApprovers, Run, Severity,
+    Approval, Decision, Event, Highlight, Notice, PolicyChange, PossibleApprovers, Run, Severity,
     event::Subject,
 };
 
@@ -26,6 +26,12 @@ impl Approval {
     /// The last operation that ran in its series, if there is one that the caller may see.
     pub fn last_run(&self) -> Option<&Run> {
         self.series.as_ref()?.last_run.as_ref()
+    }
+
+    /// The reason of the approver who denied it, not escaped. Empty if nobody has.
+    pub fn denial_reason(&self) -> &str {
+        let denial = self.verdicts.iter().find(|verdict| verdict.decision() == Decision::Deny);
+        denial.map_or("", |verdict| &verdict.reason)
     }
 
     /// The notices for the approver. Only `GetApproval` and `ListApprovals` return these.

@@ -51,6 +51,21 @@ impl CancelCause {
         shapes.iter().any(|shape| Self::deserialize(shape).is_ok())
     }
 
+    /// The name in the API's `CancellationCause`, without its prefix.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Stop(_) => "STOP",
+            Self::Restore => "RESTORE",
+            Self::Denial(_) => "DENIAL",
+            Self::WorkspaceMoved => "WORKSPACE_MOVED",
+            Self::WorkspaceTagsChanged => "WORKSPACE_TAGS_CHANGED",
+            Self::WorkspaceDeleted => "WORKSPACE_DELETED",
+            Self::RequesterRemoved => "REQUESTER_REMOVED",
+            Self::StricterPolicy => "STRICTER_POLICY",
+            Self::Unknown => "UNSPECIFIED",
+        }
+    }
+
     pub fn stop_id(self) -> Option<Uuid> {
         if let Self::Stop(id) = self { Some(id) } else { None }
     }

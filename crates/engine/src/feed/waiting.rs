@@ -119,7 +119,12 @@ fn remember(ids: &mut VecDeque<Uuid>, id: Uuid) {
 fn change(approval: &Approval) -> WakeReason {
     match approval.state() {
         State::Denied => WakeReason::Denied,
-        State::Cancelled if approval.cancellation() == Some(CancelCause::StricterPolicy) => {
+        State::Cancelled
+            if matches!(
+                approval.cancellation(),
+                Some(CancelCause::StricterPolicy | CancelCause::Restore)
+            ) =>
+        {
             WakeReason::AskAgain
         }
         State::Cancelled if approval.status.was_overturned() => WakeReason::Withdrawn,

@@ -26,9 +26,11 @@ impl Hints {
 impl ApprovalSummary {
     /// What approvers have said so far. Each sentence begins with a space.
     fn sentences(&self) -> String {
+        let said = self.question_or_denial.as_ref().map(|said| format!(" {said}"));
+        let said = said.unwrap_or_default();
         match self.progress.as_str() {
-            "" => self.previous_denial.clone(),
-            progress => format!(" It has {progress}.{}", self.previous_denial),
+            "" => said,
+            progress => format!(" It has {progress}.{said}"),
         }
     }
 }
@@ -62,9 +64,14 @@ impl Rejection {
         } else {
             format!("at {url}")
         };
+        let next_step = if approval.is_change_requested {
+            "A person can approve it"
+        } else {
+            "Repeat the same request once a person has approved it"
+        };
         format!(
-            "This attempt was not executed, because this request needs an approval.{}{} Repeat \
-             the same request once a person has approved it {place}",
+            "This attempt was not executed, because this request needs an approval.{}{} \
+             {next_step} {place}",
             approval.sentences(),
             self.hints.sentences()
         )
@@ -87,10 +94,16 @@ impl Rejection {
                  executed.",
                 self.blocked_reason
             ),
+            RejectionKind::Pending if self.is_change_requested() => {
+                format!("Approval {id} is pending. This attempt was not executed.{details}")
+            }
             RejectionKind::Pending => format!(
                 "Approval {id} is pending. This attempt was not executed. Call again with the same \
                  arguments after a person has approved it.{details}"
             ),
+            RejectionKind::Denied if self.is_change_requested() => {
+                format!("This attempt was not executed.{details}")
+            }
             RejectionKind::Denied => {
                 format!("A person denied this call: {reason}. This attempt was not executed.{wait}")
             }

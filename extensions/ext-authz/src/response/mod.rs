@@ -6,6 +6,7 @@ use std::{collections::HashMap, time::Duration};
 use approval_api::{
     ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER, tool_error},
     proto::{self, HttpHeader, check_http_request_response::Rejection as HttpRejection},
+    question,
 };
 use approval_core::{
     approval::{Approval, OperationResult},
@@ -84,8 +85,10 @@ pub(super) struct ApprovalSummary {
     title: String,
     /// The URL of the approval's page. Empty if there is none, or if there is no need to open it.
     url: String,
-    /// See [`approval_display::previous_denial`].
-    previous_denial: String,
+    /// Whether an approver has asked for a change to it, or to the request that it repeats.
+    is_change_requested: bool,
+    /// See [`question::sentences`].
+    question_or_denial: Option<String>,
     /// See [`approval_display::progress`].
     progress: String,
 }
@@ -98,7 +101,8 @@ impl ApprovalSummary {
             action: approval.action.clone(),
             title: approval.title.clone(),
             url: String::new(),
-            previous_denial: approval_display::previous_denial(approval),
+            is_change_requested: question::of(approval).is_some(),
+            question_or_denial: question::sentences(approval, question::ADVICE),
             progress: approval_display::progress(approval),
         })
     }
@@ -176,6 +180,10 @@ impl Rejection {
         Self { hints: Box::new(hints), ..self }
     }
 
+    fn is_change_requested(&self) -> bool {
+        self.approval.as_ref().is_some_and(|approval| approval.is_change_requested)
+    }
+
     /// Whether the gate could not decide because of this error.
     pub(super) fn is_due_to(&self, error: &Error) -> bool {
         self.failure.as_deref() == Some(error)
@@ -231,14 +239,12 @@ impl Rejection {
     }
 
     pub(super) fn denied(approval: &proto::Approval, retry_after: SignedDuration) -> Self {
-        let denial = approval.verdicts.iter().find(|one| one.decision() == proto::Decision::Deny);
-        let reason = denial.map_or("", |denial| denial.reason.as_str());
         // Rounded up, because a client that retries too early is refused again.
         let seconds = retry_after.as_secs() + i64::from(retry_after.subsec_nanos() > 0);
         Self {
             approval: Some(ApprovalSummary::of(approval)),
             retry_after: seconds.try_into().ok(),
-            ..Self::plain(RejectionKind::Denied, reason)
+            ..Self::plain(RejectionKind::Denied, approval.denial_reason())
         }
     }
 
@@ -297,6 +303,9 @@ impl Rejection {
         if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
             body["approval_id"] = id.as_str().into();
             body["action"] = action.as_str().into();
+        }
+        if self.is_change_requested() {
+            body["change_requested"] = true.into();
         }
         if let Earlier::Passed(Some(result)) = self.earlier {
             body["result"] = result.as_str().to_ascii_lowercase().into();

@@ -45,3 +45,35 @@ fn only_the_cause_asks_a_client_for_the_text_of_its_persisted_query() {
         assert_eq!(body["errors"][0]["extensions"]["code"] == "PERSISTED_QUERY_NOT_FOUND", asks);
     }
 }
+
+#[test]
+fn sender_reads_the_question_and_is_not_told_to_repeat_its_request() {
+    let repeated = proto::Approval {
+        id: "a1".to_owned(),
+        previous_denial_reason: "Dump it first".to_owned(),
+        previous_change_requested: true,
+        ..Default::default()
+    };
+    let verdict = proto::Verdict {
+        decision: proto::Decision::Deny.into(),
+        reason: "Dump it first".to_owned(),
+        ..Default::default()
+    };
+    let sent_back =
+        proto::Approval { change_requested: true, verdicts: vec![verdict], ..Default::default() };
+    let pending = Rejection::pending(&repeated, "https://page/a1".to_owned(), None);
+    let denied = Rejection::denied(&sent_back, SignedDuration::ZERO);
+
+    let question = "An approver asked for a change: \"Dump it first\". Change the call, or do what \
+        they asked before you repeat it.";
+    assert_eq!(denied.http_message(), format!("This attempt was not executed. {question}"));
+    assert_eq!(
+        pending.message(),
+        format!("Approval a1 is pending. This attempt was not executed. {question}")
+    );
+    let ending = format!("{question} A person can approve it at https://page/a1");
+    assert!(pending.http_message().ends_with(&ending), "{}", pending.http_message());
+    for rejection in [pending, denied] {
+        assert_eq!(rejection.http_body(403, ErrorFormat::Plain)["change_requested"], true);
+    }
+}

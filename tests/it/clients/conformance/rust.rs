@@ -50,6 +50,19 @@ pub(super) fn describe_outcome(
     }
 }
 
+fn assert_explains(error: &ApprovalError, case: &GateCase) {
+    let (requested_change, cause) = match error {
+        ApprovalError::Pending(pending) => (pending.requested_change(), None),
+        ApprovalError::Denied(denied) => (denied.requested_change(), None),
+        ApprovalError::Call(error) => (None, error.cancellation_cause()),
+    };
+    assert_eq!(requested_change, case.requested_change.as_deref(), "{}", case.name);
+    assert_eq!(cause, case.cancellation_cause, "{}", case.name);
+    if let Some(message) = &case.message {
+        assert_eq!(&error.to_string(), message);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gate_passes_every_case() {
     let gates = cases::<Gates>("gate.json");
@@ -76,6 +89,9 @@ async fn gate_passes_every_case() {
             if let Err(ApprovalError::Pending(pending)) = &outcome {
                 assert_eq!(pending.url, case.url, "{}", case.name);
                 assert_eq!(pending.blocked_reason, case.blocked_reason, "{}", case.name);
+            }
+            if let Err(error) = &outcome {
+                assert_explains(error, case);
             }
             let (kind, reason, seconds) = describe_outcome(outcome);
 

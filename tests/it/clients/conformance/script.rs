@@ -52,6 +52,9 @@ pub struct GateCase {
     pub url: String,
     #[serde(default)]
     pub blocked_reason: String,
+    pub message: Option<String>,
+    pub requested_change: Option<String>,
+    pub cancellation_cause: Option<String>,
 }
 
 /// `subscription.json`: what a subscriber must receive.
@@ -89,6 +92,8 @@ enum Step {
         reason: String,
         retry_after: Option<String>,
         message: Option<String>,
+        #[serde(default)]
+        metadata: HashMap<String, String>,
     },
     /// A load balancer answers with this HTTP status and a text.
     Page(u16),
@@ -193,10 +198,10 @@ impl Step {
             Self::EmptyPage(http) => error_page(*http, ""),
             Self::Silence => Status::unavailable(SILENCE),
             Self::Lost => Status::unavailable(LOST),
-            Self::Error { code, reason, retry_after, message } => {
+            Self::Error { code, reason, retry_after, message, metadata } => {
                 let mut details = ErrorDetails::new();
                 if !reason.is_empty() {
-                    details.set_error_info(reason, "approvals.v1", HashMap::new());
+                    details.set_error_info(reason, "approvals.v1", metadata.clone());
                 }
                 if let Some(seconds) = retry_after {
                     let seconds = seconds.trim_end_matches('s').parse().unwrap();

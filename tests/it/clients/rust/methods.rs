@@ -68,6 +68,8 @@ async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
     assert_eq!(request(&backend).await.id, moved.id);
     admin.put_workspace(child("w", "b")).await?;
     assert_eq!(closed_state(&backend, &moved).await, "CANCELLED");
+    let error = call_error(backend.require(operation("w")).approval_id(&moved.id).await);
+    assert_eq!(error.cancellation_cause().as_deref(), Some("WORKSPACE_MOVED"));
     assert_eq!(approver.decide(&moved, APPROVE).await.unwrap_err().reason(), "NOT_PENDING");
 
     let shown = request(&backend).await;
@@ -110,6 +112,13 @@ async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
     assert_eq!(kept.tags.unwrap_or_default().names, ["trial"]);
     let cleared = admin.put_workspace(child("w", "a").tags(Vec::new())).await?;
     assert!(cleared.tags.unwrap_or_default().names.is_empty());
+
+    let Err(ApprovalError::Pending(first)) = another().await else { panic!("it is pending") };
+    let question = Verdict::Deny { reason: "Dump it first".into(), allow_retry: true };
+    approver.decide(&*first.approval, question).await?;
+    let Err(ApprovalError::Pending(next)) = another().await else { panic!("it is pending") };
+    assert_eq!(first.requested_change(), None);
+    assert_eq!(next.requested_change(), Some("Dump it first"));
     Ok(())
 }
 

@@ -17,6 +17,7 @@ mod lost_commits;
 mod poolers;
 mod standby_outage;
 mod switchover;
+mod waiting_callers;
 
 const MARKERS: &str = "SELECT count(*) FROM approval_authority.new_history";
 

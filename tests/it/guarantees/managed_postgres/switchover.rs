@@ -10,7 +10,7 @@ use crate::{
 
 const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'service'";
 
-async fn make_read_only(database: &Database) {
+pub(super) async fn make_read_only(database: &Database) {
     let admin = database.connect().await;
     admin.batch_execute("ALTER SYSTEM SET default_transaction_read_only = on").await.unwrap();
     admin.batch_execute("SELECT pg_reload_conf()").await.unwrap();

@@ -219,12 +219,7 @@ pub enum GateOutcome {
     /// A budget has room, but the call asked not to use it. The caller must not execute.
     BudgetHasRoom,
     /// The request waits for a decision.
-    Pending {
-        approval: Approval,
-        /// The reason of the [denial without a cooldown](Approval::allows_retry) that the request
-        /// follows. A requester that polls never sees that denial itself.
-        previous_denial: Option<Text>,
-    },
+    Pending { approval: Approval, previous_denial: Option<PreviousDenial> },
     /// The approval is approved, but the call asked not to consume it. The caller must not execute.
     Unused(Approval),
     /// The operation was denied. The cooldown is not over, or the call names the denied approval.
@@ -236,11 +231,20 @@ pub enum GateOutcome {
     },
 }
 
+/// The [denial without a cooldown](Approval::allows_retry) that a request follows. A requester that
+/// polls never sees that denial itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreviousDenial {
+    pub reason: Text,
+    /// Whether the approver only asked for a change.
+    pub is_change_requested: bool,
+}
+
 /// The two variants of [`GateOutcome`] that a lookup may return. Neither permits execution, so
 /// finding them needs no locks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LookupAnswer {
-    Pending { approval: Approval, previous_denial: Option<Text> },
+    Pending { approval: Approval, previous_denial: Option<PreviousDenial> },
     Denied { approval: Approval, retry_after: SignedDuration },
 }
 

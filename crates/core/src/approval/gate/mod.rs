@@ -9,7 +9,7 @@ use uuid::Uuid;
 use self::outdated::Outdated;
 pub use self::{
     allowance::Allowance,
-    call::{Consumes, GateOutcome, LookupAnswer, Require, RequireInputs},
+    call::{Consumes, GateOutcome, LookupAnswer, PreviousDenial, Require, RequireInputs},
     stops::is_affected_by_stop,
 };
 use super::{
@@ -206,9 +206,12 @@ fn pending_answer(pending: Approval, inputs: &RequireInputs) -> LookupAnswer {
         .as_ref()
         .filter(|denial| denial.allows_retry())
         .filter(|denial| denial.request.operation.is_same_as(&request.operation))
-        .and_then(Approval::closing)
-        .filter(|closing| request.create_time < after(closing.time, PREVIOUS_DENIAL_WINDOW))
-        .and_then(|closing| closing.reason);
+        .and_then(|denial| {
+            let closing = denial.closing()?;
+            let is_recent = request.create_time < after(closing.time, PREVIOUS_DENIAL_WINDOW);
+            let reason = closing.reason.filter(|_| is_recent)?;
+            Some(PreviousDenial { reason, is_change_requested: denial.is_change_requested() })
+        });
     LookupAnswer::Pending { approval: pending, previous_denial }
 }
 

@@ -53,17 +53,22 @@ fn an_attempt_is_not_replayed_across_a_revival_of_its_workspace() {
 
 #[test]
 fn a_retry_within_an_hour_gets_the_reason_of_a_denial_without_a_cooldown() {
-    let mut denial = denied();
-    denial.status.cooldown_end = denial.status.decide_time;
-    let end = denial.status.decide_time.unwrap() + 1.hour();
-    let reason = denial.status.verdicts[0].reason.clone();
-    let inputs = no_inputs().denial(denial);
-    for (now, expected) in [(end - 1.nanosecond(), Some(reason)), (end, None)] {
-        match call_at(&inputs, now).answer {
-            Ok(GateOutcome::Pending { previous_denial, .. }) => {
-                assert_eq!(previous_denial, expected, "{now}");
+    for is_change_requested in [false, true] {
+        let mut denial = denied();
+        denial.status.cooldown_end = denial.status.decide_time;
+        denial.status.verdicts[0].allow_retry = is_change_requested;
+        let end = denial.status.decide_time.unwrap() + 1.hour();
+        let reason = denial.status.verdicts[0].reason.clone();
+        let previous = PreviousDenial { reason, is_change_requested };
+        let inputs = no_inputs().denial(denial);
+
+        for (now, expected) in [(end - 1.nanosecond(), Some(previous)), (end, None)] {
+            match call_at(&inputs, now).answer {
+                Ok(GateOutcome::Pending { previous_denial, .. }) => {
+                    assert_eq!(previous_denial, expected, "{now}");
+                }
+                answer => panic!("{answer:?}"),
             }
-            answer => panic!("{answer:?}"),
         }
     }
 }
