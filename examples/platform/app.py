@@ -56,9 +56,9 @@ def mint_token(actor: Acting, scopes: Annotated[list[str], Body(embed=True)]):
     return jobs.submit(actor, "org", "org_token_mint", {"scopes": scopes})
 
 
-@app.get("/jobs/{approval_id}")
-def read_job(actor: Acting, approval_id: str):
-    return jobs.read(actor.user, approval_id)
+@app.get("/jobs/{job_id}")
+def read_job(actor: Acting, job_id: str):
+    return jobs.read(actor.user, job_id)
 
 
 app.mount("/", StaticFiles(directory="page", html=True))

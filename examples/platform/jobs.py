@@ -13,7 +13,7 @@ from database import transaction
 from fastapi import HTTPException
 from fastapi.responses import JSONResponse
 
-from approval_client import Operation, proto, request_hash
+from approval_client import Denied, Operation, proto, request_hash
 
 
 def submit(
@@ -30,7 +30,7 @@ def submit(
     # The permit outlasts the transaction, so that it reports after the commit.
     with ExitStack() as permits, transaction() as db:
         if actor.is_agent and (job := find_open_job(db, operation)):
-            return queued(job["approval_id"])
+            return queued(job["id"], job["approval_id"])
         operations.check(db, operation)
         if actor.is_agent:
             refuse_conflict(db, operation)
@@ -46,12 +46,12 @@ def submit(
 
 def store_job(db: Connection, operation: Operation, approval: proto.Approval, secret_value: str | None) -> JSONResponse:
     if approval.state == proto.APPROVAL_STATE_DENIED:
-        reasons = [verdict.reason for verdict in approval.verdicts if verdict.decision == proto.DECISION_DENY]
-        return JSONResponse({"status": "denied", "reason": " ".join(reasons)}, 403)
+        return JSONResponse({"status": "denied", "reason": Denied(approval, 0).reason}, 403)
     db.execute(
-        """INSERT INTO jobs (approval_id, idempotency_key, tenant, user_id, request_hash, operation, secret_value)
-        VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (approval_id) DO NOTHING""",
+        """INSERT INTO jobs (id, approval_id, idempotency_key, tenant, user_id, request_hash, operation, secret_value)
+        VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO NOTHING""",
         (
+            approval.id,
             approval.id,
             str(uuid.uuid4()),
             operation.namespace,
@@ -61,7 +61,7 @@ def store_job(db: Connection, operation: Operation, approval: proto.Approval, se
             secret_value,
         ),
     )
-    return queued(approval.id)
+    return queued(approval.id, approval.id)
 
 
 def find_open_job(db: Connection, operation: Operation) -> Row | None:
@@ -87,22 +87,22 @@ def refuse_conflict(db: Connection, operation: Operation) -> None:
         raise HTTPException(409, "another write of this secret is queued; ask again when that job has ended")
 
 
-def queued(approval_id: str) -> JSONResponse:
-    url = f"/jobs/{approval_id}"
+def queued(job_id: str, approval_id: str) -> JSONResponse:
+    url = f"/jobs/{job_id}"
     message = f"This will run once it is approved. Do not repeat the call: read {url} for the result."
     body = {"status": "queued", "approval_id": approval_id, "url": url, "message": message}
     return JSONResponse(body, 202, headers={"Location": url})
 
 
-def read(user: User, approval_id: str) -> JSONResponse:
+def read(user: User, job_id: str) -> JSONResponse:
     with transaction() as db:
         job = db.execute(
-            "SELECT * FROM jobs WHERE approval_id = ? AND tenant = ? AND user_id = ?",
-            (approval_id, user.tenant, user.id),
+            "SELECT * FROM jobs WHERE id = ? AND tenant = ? AND user_id = ?",
+            (job_id, user.tenant, user.id),
         ).fetchone()
         if job is None:
             raise HTTPException(404, "there is no such job")
         if json.loads(job["operation"])["action"] in operations.ACTIONS_WITH_SECRET_RESULTS:
-            db.execute("UPDATE jobs SET result = NULL WHERE approval_id = ?", (approval_id,))
+            db.execute("UPDATE jobs SET result = NULL WHERE id = ?", (job_id,))
     body = {"status": job["state"], "result": job["result"], "error": job["error"], "finish_time": job["finish_time"]}
     return JSONResponse(body, headers={"Cache-Control": "no-store"})

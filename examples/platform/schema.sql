@@ -34,8 +34,10 @@ CREATE TABLE secrets (
 );
 
 CREATE TABLE jobs (
-    approval_id     TEXT PRIMARY KEY,
+    id              TEXT PRIMARY KEY,                -- the id of its first approval
+    approval_id     TEXT NOT NULL,                   -- changes if the job asks again
     idempotency_key TEXT NOT NULL,
+    has_tried       INTEGER NOT NULL DEFAULT 0,      -- whether a worker may have used the approval
     tenant          TEXT NOT NULL,
     user_id         TEXT NOT NULL,
     request_hash    TEXT NOT NULL,

@@ -3,6 +3,7 @@
 import json
 import logging
 import time
+import uuid
 from sqlite3 import Connection, Row
 
 import operations
@@ -21,51 +22,81 @@ RETRY_PERIOD_SECONDS = 48 * 3600
 log = logging.getLogger("worker")
 
 
-def run(approval_id: str) -> None:
-    with transaction() as db:
-        job = db.execute("SELECT * FROM jobs WHERE approval_id = ?", (approval_id,)).fetchone()
-        if job["state"] != "queued":
-            return
-        try:
-            attempt(db, job)
-        except ApprovalError:
-            if time.time() < job["create_time"] + RETRY_PERIOD_SECONDS:
-                raise
-            # Only the authority knows whether an earlier attempt has used the approval.
-            finish(db, approval_id, "unknown", error="the approval could not be checked in time")
+def run(job_id: str) -> None:
+    has_more_steps = True
+    while has_more_steps:
+        with transaction() as db:
+            job = db.execute("SELECT * FROM jobs WHERE id = ?", (job_id,)).fetchone()
+            if job["state"] != "queued":
+                return
+            try:
+                has_more_steps = step(db, job)
+            except ApprovalError:
+                if time.time() < job["create_time"] + RETRY_PERIOD_SECONDS:
+                    raise
+                state = "unknown" if job["has_tried"] else "failed"
+                finish(db, job, state, error="the approval could not be checked in time")
+                return
 
 
-def attempt(db: Connection, job: Row) -> None:
-    """Raises ApprovalError if the problem is not the job's, such as an outage or a wrong token."""
+def step(db: Connection, job: Row) -> bool:
+    """Returns True if the job can continue once this step is committed. Raises ApprovalError if the
+    problem is not the job's, such as an outage or a wrong token.
+    """
     operation = Operation(**json.loads(job["operation"]))
     approval = find_approval(job)
-    if approval is None:
-        finish(db, job["approval_id"], "unknown", error="its approval is gone, so check before you ask again")
-        return
     try:
         operations.check(db, operation)
+        if approval is None or is_cancelled_by_restore(approval):
+            ask_again(db, job, operation)
+            return False
         check_approvers(approval)
         if approval.state == proto.APPROVAL_STATE_PENDING:
-            return  # Otherwise a verdict that arrives now would count without the check.
+            return False  # Otherwise a verdict that arrives now would count without the check.
+        if not job["has_tried"]:
+            # A failover can erase the authority's record of the use, so commit our own first.
+            db.execute("UPDATE jobs SET has_tried = 1 WHERE id = ?", (job["id"],))
+            return True
         # After a crash, the same key is allowed again. A `with` block would report before the commit.
         backend.require(operation, approval.id, idempotency_key=job["idempotency_key"])
     except HTTPException as error:
-        fail(db, approval, error.detail)
+        fail(db, job, approval, error.detail)
     except Denied as denial:
-        fail(db, approval, f"denied: {denial.reason}")
+        fail(db, job, approval, str(denial) if denial.requested_change else f"denied: {denial.reason}")
     except Closed as closed:
-        fail(db, approval, f"the request is {closed.state.lower()}")
+        fail(db, job, approval, f"the request is {closed.state.lower()}")
     except (Refused, InvalidOperation) as error:
         if error.reason == "ROLE_MISSING":  # A mistake in the policy causes this too.
             raise
         # Not the message, which can contain a stop's reason.
-        fail(db, approval, error.reason)
+        fail(db, job, approval, error.reason)
     else:
-        finish(db, approval.id, "done", result=operations.execute(db, operation, job["secret_value"]))
+        finish(db, job, "done", result=operations.execute(db, operation, job["secret_value"]))
+    return False
+
+
+def ask_again(db: Connection, job: Row, operation: Operation) -> None:
+    """Replaces an approval that a failover or a restore has ended, unless the job may have run."""
+    if job["has_tried"]:
+        raise HTTPException(409, "its approval is gone")
+    prepared = backend.prepare_approval(operation)
+    if not prepared.HasField("approval"):
+        raise HTTPException(409, "it no longer needs approval, so call again")
+    if prepared.approval.state == proto.APPROVAL_STATE_DENIED:
+        raise Denied(prepared.approval, 0)
+    log.warning("job %s asks again, with approval %s", job["id"], prepared.approval.id)
+    db.execute(
+        "UPDATE jobs SET approval_id = ?, idempotency_key = ? WHERE id = ?",
+        (prepared.approval.id, str(uuid.uuid4()), job["id"]),
+    )
+
+
+def is_cancelled_by_restore(approval: proto.Approval) -> bool:
+    return approval.cancellation.cause == proto.CANCELLATION_CAUSE_RESTORE
 
 
 def find_approval(job: Row) -> proto.Approval | None:
-    """None if the authority was restored from a backup that is older than the job."""
+    """None if a failover or a restore has lost it."""
     try:
         return backend.get_approval(job["approval_id"], namespace=job["tenant"])
     except Refused as error:
@@ -84,26 +115,28 @@ def check_approvers(approval: proto.Approval) -> None:
                 raise HTTPException(409, "an approver has left")
 
 
-def fail(db: Connection, approval: proto.Approval, reason: str) -> None:
+def fail(db: Connection, job: Row, approval: proto.Approval | None, reason: str) -> None:
     """A worker that died after it used the approval may have had effects outside the database."""
-    use_may_be_lost = approval.cancellation.cause == proto.CANCELLATION_CAUSE_RESTORE
-    if approval.state == proto.APPROVAL_STATE_CONSUMED or use_may_be_lost:
-        finish(db, approval.id, "unknown", error=f"it may have run, so check before you ask again ({reason})")
+    may_be_used = (
+        approval is None or is_cancelled_by_restore(approval) or approval.state == proto.APPROVAL_STATE_CONSUMED
+    )
+    if job["has_tried"] and may_be_used:
+        finish(db, job, "unknown", error=f"it may have run, so check before you ask again ({reason})")
     else:
-        finish(db, approval.id, "failed", error=reason)
+        finish(db, job, "failed", error=reason)
 
 
-def finish(db: Connection, approval_id: str, state: str, result: str | None = None, error: str | None = None) -> None:
+def finish(db: Connection, job: Row, state: str, result: str | None = None, error: str | None = None) -> None:
     db.execute(
         """UPDATE jobs SET state = ?, result = ?, error = ?, secret_value = NULL,
-        finish_time = strftime('%Y-%m-%dT%H:%M:%SZ') WHERE approval_id = ?""",
-        (state, result, error, approval_id),
+        finish_time = strftime('%Y-%m-%dT%H:%M:%SZ') WHERE id = ?""",
+        (state, result, error, job["id"]),
     )
 
 
-def report(approval_id: str) -> None:
+def report(job_id: str) -> None:
     """A report ends the idempotency key, so it must follow the commit. It is safe to repeat."""
-    [job] = query("SELECT * FROM jobs WHERE approval_id = ?", approval_id)
+    [job] = query("SELECT * FROM jobs WHERE id = ?", job_id)
     if job["state"] == "queued":
         return
     tenant = job["tenant"]
@@ -113,20 +146,20 @@ def report(approval_id: str) -> None:
     approval = find_approval(job)
     match approval.state if approval else None:
         case proto.APPROVAL_STATE_CONSUMED:
-            backend.report_result(approval_id, result, detail=job["error"] or "", namespace=tenant)
+            backend.report_result(job["approval_id"], result, detail=job["error"] or "", namespace=tenant)
         case proto.APPROVAL_STATE_PENDING | proto.APPROVAL_STATE_APPROVED:
-            backend.withdraw_approval(approval_id, reason=job["error"] or "", namespace=tenant)
-    query("UPDATE jobs SET is_reported = 1 WHERE approval_id = ?", approval_id)
+            backend.withdraw_approval(job["approval_id"], reason=job["error"] or "", namespace=tenant)
+    query("UPDATE jobs SET is_reported = 1 WHERE id = ?", job_id)
 
 
 def main() -> None:
     while True:
-        for [approval_id] in query("SELECT approval_id FROM jobs WHERE NOT is_reported"):
+        for [job_id] in query("SELECT id FROM jobs WHERE NOT is_reported"):
             try:
-                run(approval_id)
-                report(approval_id)
+                run(job_id)
+                report(job_id)
             except Exception:
-                log.exception("job %s will be retried", approval_id)
+                log.exception("job %s will be retried", job_id)
         time.sleep(POLL_INTERVAL_SECONDS)
 
 

@@ -6,7 +6,11 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::Example;
-use crate::{database::store, documents::root, poll::eventually};
+use crate::{
+    database::store,
+    documents::root,
+    poll::{eventually, until_some},
+};
 
 const WRITE: &str = "PUT /workspaces/w1/secrets/KEY";
 const WRITE_ANOTHER: &str = "PUT /workspaces/w1/secrets/ANOTHER_KEY";
@@ -95,7 +99,7 @@ worker.run('{overdue}')"
 
     let _worker = example.worker("examples/platform/worker.py");
     assert_eq!(example.finished_job("acme.sam", &kept).await["status"], "done");
-    assert_eq!(example.finished_job("acme.sam", &overdue).await["status"], "unknown");
+    assert_eq!(example.finished_job("acme.sam", &overdue).await["status"], "failed");
 }
 
 #[tokio::test]
@@ -141,25 +145,50 @@ async fn verdict_of_a_removed_owner_does_not_count() {
 
 #[tokio::test]
 #[ignore = "needs Python"]
-async fn job_may_have_run_if_a_restore_cancelled_or_lost_its_approval() {
+async fn job_asks_again_after_a_restore_only_if_it_has_never_tried() {
     let example = Example::start().await;
     example.shell("kill -KILL $WORKER_PID").await;
-    let cancelled = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
-    let newer = example.ask("acme.sam", WRITE_ANOTHER, json!({"value": "B"})).await;
+    let write = async |name: &str| {
+        let route = format!("PUT /workspaces/w1/secrets/{name}");
+        example.ask("acme.sam", &route, json!({"value": "A"})).await
+    };
+    let cancelled = write("CANCELLED").await;
+    let lost = write("LOST").await;
+    let tried = write("TRIED").await;
+    let tried_and_lost = write("TRIED_AND_LOST").await;
+
+    // The worker dies when it calls `require`, so only its own database knows that it has tried.
+    example.approve("acme.lena", &tried).await;
+    example.approve("acme.lena", &tried_and_lost).await;
+    let crash = format!(
+        "import contextlib, sys, worker
+worker.backend.require = lambda *_, **__: sys.exit()
+for job in '{tried}', '{tried_and_lost}':
+    with contextlib.suppress(SystemExit):
+        worker.run(job)
+for job in '{lost}', '{tried_and_lost}':
+    worker.query('UPDATE jobs SET approval_id = ? WHERE id = ?', '{}', job)",
+        Uuid::now_v7()
+    );
+    example.script(&crash).await;
     let socket = example.shell("echo -n $PLATFORM_DATA/postgres/socket").await;
     let owner = Executor::new(store(&format!("host={socket} user=authority dbname=approvals")));
     owner.begin_histories(&[Namespace::parse("acme").unwrap()]).await.unwrap();
 
-    let lost = Uuid::now_v7().to_string();
-    let sweep = format!(
-        "import worker
-worker.query('UPDATE jobs SET approval_id = ? WHERE approval_id = ?', '{lost}', '{newer}')
-for job in '{cancelled}', '{lost}':
-    worker.run(job)
-    worker.report(job)"
-    );
-    example.script(&sweep).await;
-    for id in [cancelled, lost] {
-        assert_eq!(example.finished_job("acme.sam", &id).await["status"], "unknown");
+    let _worker = example.worker("examples/platform/worker.py");
+    for job in [tried, tried_and_lost] {
+        assert_eq!(example.finished_job("acme.sam", &job).await["status"], "unknown");
+    }
+    for (job, name) in [(cancelled, "CANCELLED"), (lost, "LOST")] {
+        let new_request = until_some("the job has asked again", async || {
+            let page = example
+                .call("Cookie: session=acme.lena", "GET /approvals?pending=true", json!({}))
+                .await;
+            let mut pending = page["approvals"].as_array()?.iter();
+            Some(pending.find(|one| one["context"]["name"] == name)?["id"].as_str()?.to_owned())
+        })
+        .await;
+        example.approve("acme.lena", &new_request).await;
+        assert_eq!(example.finished_job("acme.sam", &job).await["result"], "written");
     }
 }
