@@ -35,7 +35,7 @@ async fn until_requested(approver: &Caller, workspace: &str, earlier: &[Approval
 
 async fn waiting_command(person: &Person, line: &str) -> Terminal {
     let mut command = person.command(&line.split(' ').collect::<Vec<_>>());
-    command.env_remove("CI").kill_on_drop(true);
+    command.kill_on_drop(true);
     let mut terminal = Terminal::start(command);
     terminal.shows("waiting: ").await;
     terminal
@@ -48,7 +48,7 @@ async fn commands_ask_again_after_a_switchover_unless_they_were_given_a_key() {
     let server = ServerBuilder::new(&name.url).start().await;
     let alice = server.caller("alice").await;
     let backend = Person::of("backend", server.address);
-    let run = waiting_command(&backend, "run --wait 10m w1 delete_workspace -- echo deleted").await;
+    let run = backend.starts_pipeline("w1").await;
     let require = waiting_command(&backend, "require --wait 10m w2 delete_workspace").await;
     let with_key = "require --wait 10m --idempotency-key k1 w3 delete_workspace";
     let with_key = waiting_command(&backend, with_key).await;
@@ -60,7 +60,7 @@ async fn commands_ask_again_after_a_switchover_unless_they_were_given_a_key() {
         alice.approve(&until_requested(&alice, workspace, &before).await.id).await;
         let (code, screen) = command.ends().await;
         assert!(code == Some(0) && screen.contains(NOTICE), "{code:?}: {screen}");
-        assert_eq!(screen.lines().filter(|line| line.trim() == "deleted").count(), runs);
+        assert_eq!(screen.lines().filter(|line| line.trim() == "ran").count(), runs);
     }
     let (code, screen) = with_key.ends().await;
     assert!(code == Some(6) && screen.contains("may have executed"), "{code:?}: {screen}");

@@ -1,14 +1,22 @@
 //! Failovers to an asynchronous standby that lacks the latest uses of approvals. No server survives
-//! to remember them.
+//! to remember them. Pipelines wait through each failover.
 
 use std::collections::BTreeMap;
 
-use approval_client::proto::Outcome;
+use approval_api::ask_again::NOTICE;
+use approval_client::proto::{ApprovalState, Outcome};
 
 use super::cluster::Cluster;
 use crate::{
-    database::connect, guarantees::support::COUNT_APPROVALS, harness::Caller, poll::until_some,
-    replication::until_positive, requests::delete_workspace, server::ServerBuilder,
+    database::connect,
+    guarantees::support::COUNT_APPROVALS,
+    harness::Caller,
+    poll::until_some,
+    port::unused_address,
+    program::{Person, Terminal},
+    replication::until_positive,
+    requests::delete_workspace,
+    server::ServerBuilder,
 };
 
 const FAILOVERS: usize = 2;
@@ -21,16 +29,22 @@ pub async fn fail_over_asynchronously(cluster: &Cluster) -> Vec<String> {
     cluster.make_asynchronous().await;
     let url = cluster.deploy("asynchronous").await;
     let mut runs = BTreeMap::new();
+    let address = unused_address();
+    let listen = address.to_string();
+    let variables = [("APPROVAL_AUTHORITY_SERVER__LISTEN", listen.as_str())];
+    let serve = || ServerBuilder::new(&url).variables(&variables).spawn();
+    let runner = Person::of("backend", address);
 
     for number in 0..FAILOVERS {
         let primary = cluster.until_healthy().await;
         let workspaces: Vec<_> = (0..OPERATIONS).map(|it| format!("w{number}-{it}")).collect();
-        let server = ServerBuilder::new(&url).spawn().await;
+        let mut server = serve().await;
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
         for workspace in &workspaces {
             backend.obtain_approval(&alice, delete_workspace(workspace)).await;
         }
+        let cancelled = Pipeline::start(&runner, format!("cancelled-{number}")).await;
 
         let owner_url = cluster.url("postgres", "asynchronous");
         let replicated = "SELECT (count(*) = 2)::integer::bigint FROM pg_stat_replication
@@ -39,8 +53,9 @@ pub async fn fail_over_asynchronously(cluster: &Cluster) -> Vec<String> {
         let standbys: Vec<_> = cluster.others(primary).map(|node| node.address.as_str()).collect();
         primary.lose_packets_to(&standbys);
         run_each(&backend, &workspaces[..OPERATIONS / 2], &mut runs).await;
+        let lost_pipeline = Pipeline::start(&runner, format!("lost-{number}")).await;
 
-        drop(server);
+        server.child.kill().await.unwrap();
         primary.die();
         let next = cluster.successor(primary).await;
         primary.send_again_to(&standbys);
@@ -53,12 +68,48 @@ pub async fn fail_over_asynchronously(cluster: &Cluster) -> Vec<String> {
         println!("asynchronous standby: {} -> {}, {lost} uses lost", primary.name, next.name);
         assert!(lost > 0, "no use was lost, so this failover tested nothing");
 
-        let server = ServerBuilder::new(&url).spawn().await;
+        let mut server = serve().await;
         run_each(&server.caller("backend").await, &workspaces, &mut runs).await;
+        let alice = server.caller("alice").await;
+        for pipeline in [cancelled, lost_pipeline] {
+            pipeline.approve_and_finish(&alice, &mut runs).await;
+        }
+        // The next server needs the address.
+        server.child.kill().await.unwrap();
     }
 
     runs.retain(|_, count| *count > 1);
     runs.iter().map(|(workspace, count)| format!("{workspace} was deleted {count} times")).collect()
+}
+
+/// An `approvalctl run` that waits for its approval.
+struct Pipeline {
+    workspace: String,
+    terminal: Terminal,
+}
+
+impl Pipeline {
+    async fn start(runner: &Person, workspace: String) -> Self {
+        let terminal = runner.starts_pipeline(&workspace).await;
+        Self { workspace, terminal }
+    }
+
+    /// Approves the request that it makes after the failover, and counts its runs.
+    async fn approve_and_finish(self, approver: &Caller, runs: &mut BTreeMap<String, usize>) {
+        let Self { workspace, terminal } = self;
+        let request = until_some("the pipeline asks again", async || {
+            let mut listed = approver.listed().await.into_iter();
+            listed
+                .find(|one| one.workspace_id == workspace && one.state() == ApprovalState::Pending)
+        });
+        approver.approve(&request.await.id).await;
+
+        let (code, screen) = terminal.ends().await;
+        let count = screen.lines().filter(|line| line.trim() == "ran").count();
+        assert!(code == Some(0) && count > 0 && screen.contains(NOTICE), "{code:?}: {screen}");
+        println!("pipeline {workspace}: asked again, and ran {count} time(s)");
+        runs.insert(workspace, count);
+    }
 }
 
 /// Asks for each operation, and counts those that are allowed.

@@ -54,6 +54,16 @@ impl Person {
         command
     }
 
+    /// Starts `approvalctl run` for the deletion of a workspace, and waits until it is held. Its
+    /// command prints the line `ran`.
+    pub async fn starts_pipeline(&self, workspace: &str) -> Terminal {
+        let mut command = self.command(&["run", "--wait", "30m", workspace, "delete_workspace"]);
+        command.args(["--", "echo", "ran"]).kill_on_drop(true);
+        let mut terminal = Terminal::start(command);
+        terminal.shows("waiting: ").await;
+        terminal
+    }
+
     /// Runs `approvalctl` without a terminal.
     pub async fn runs(&self, arguments: &[&str]) -> CommandOutput {
         run(self.command(arguments)).await
