@@ -276,7 +276,7 @@ fn steers_tool(message: &Message<'_>) -> Option<&'static str> {
     methods(message).iter().find_map(|method| {
         if is_same(method, mcp_methods::TASK_UPDATE) {
             (!only_declines(message)).then_some(TASK_ANSWER_ERROR)
-        } else if mcp_methods::HARMLESS.contains(&method.as_str()) {
+        } else if mcp_methods::is_harmless(method) {
             None
         } else {
             // The body of an ordinary API can have a field `method`, too.
@@ -472,7 +472,7 @@ mod fuzz_tests {
 
     use super::{
         McpMessage, is_same,
-        mcp_methods::{HARMLESS, TASK_UPDATE},
+        mcp_methods::{HARMLESS, TASK_UPDATE, is_harmless},
     };
     use crate::Routes;
 
@@ -493,7 +493,7 @@ mod fuzz_tests {
         routes.index.has_gated_tools = true;
         let method = prop_oneof![
             select(HARMLESS.to_vec()),
-            select(vec![TASK_UPDATE, "Tasks/Update", "tools/call"]),
+            select(vec![TASK_UPDATE, "Tasks/Update", "tools/call", "skills/list"]),
         ];
         let cases = (method, few_mutations(), vec(select(ANSWERS), 0..3), any::<bool>());
         let wanted = ["passed", "refused"];
@@ -511,9 +511,9 @@ mod fuzz_tests {
             let checked = McpMessage::find(Some(&*body)).and_then(|it| routes.check_message(it));
 
             let declines = is_same(&method, TASK_UPDATE) && answers.iter().all(|answer| answer.1);
-            let is_harmless = declines || HARMLESS.contains(&method.as_str());
-            prop_assert_eq!(checked.is_ok(), is_harmless);
-            Ok(if is_harmless { "passed" } else { "refused" })
+            let passes = declines || is_harmless(&method);
+            prop_assert_eq!(checked.is_ok(), passes);
+            Ok(if passes { "passed" } else { "refused" })
         });
     }
 }

@@ -108,6 +108,9 @@ async fn answer_to_a_task_and_unknown_methods_never_reach_the_server() {
         assert!(refused["error"].to_string().contains(why), "{refused}");
     }
     client.passes(&update("decline")).await;
+    for method in ["skills/list", "events/poll", "resources/directory/read"] {
+        client.passes(&request(1, method, json!({}))).await;
+    }
 }
 
 #[tokio::test]
