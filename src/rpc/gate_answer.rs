@@ -141,7 +141,7 @@ impl ApprovalService {
         })
     }
 
-    fn page_url(&self, approval: &Approval) -> String {
+    pub(super) fn page_url(&self, approval: &Approval) -> String {
         let page = page_of(&approval.request.namespace, &[approval.id()]);
         self.inbox.as_ref().map(|inbox| inbox.join(&page)).unwrap_or_default()
     }

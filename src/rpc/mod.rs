@@ -19,6 +19,7 @@ mod approval_service;
 mod change;
 pub mod decide;
 pub mod gate_answer;
+pub mod own_request;
 pub mod read;
 pub mod reader;
 mod receipt;

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 /// How long a call waits for the feed to find the end of the namespace's log. From then on, the
 /// call misses no event.
-const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call that waits.
 pub struct WaitingCall<'a> {

@@ -1,13 +1,18 @@
-//! The calls to `CheckHttpRequest`. A check either may consume an approval or waits for a decision,
+//! The calls to `HttpCheckService`. A check either may consume an approval or waits for a decision,
 //! never both: the first kind must be finished, and the second must end when its client leaves.
 
 use std::{error::Error as _, iter::successors, time::Duration};
 
-use approval_api::{escape::Sentence, ext_authz::RejectionKind, names::BackendName};
+use approval_api::{
+    escape::Sentence,
+    ext_authz::RejectionKind,
+    names::{BackendName, OnBehalfOf},
+};
 use approval_client::{
     Error, Gate,
     proto::{
-        CheckHttpRequestRequest, CheckHttpRequestResponse, NAMESPACE_KEY,
+        CheckHttpRequestRequest, CheckHttpRequestResponse, GetHttpRequestStatusRequest,
+        GetHttpRequestStatusResponse, NAMESPACE_KEY,
         check_http_request_response::{self as answer, Answer, Forward},
     },
     reason,
@@ -26,6 +31,7 @@ use super::{
     record::{METRICS, RequestRecord},
     rejection::Rejection,
     request::Prepared,
+    status::StatusQuery,
 };
 
 #[allow(clippy::all, clippy::unwrap_used)]
@@ -47,6 +53,9 @@ const WAIT_MARGIN: Duration = Duration::from_secs(1);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// How long a waiting request pauses after an outage, or if the authority has no room for its wait.
+pub(super) const WAIT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Some requests can succeed during an outage, and must not cause a recovery to be logged.
 pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(5);
@@ -84,11 +93,20 @@ pub(super) enum Checked {
         is_exclusive: bool,
         kind: CallKind,
     },
-    /// The request may wait for the decision about this approval.
-    Pending(Uuid),
+    /// The request may wait this long for the decision about this approval.
+    Pending(Uuid, Duration),
+    /// A failover or a restore has ended the approval that the request has waited for.
+    Lost,
     /// The headers of a gRPC call are not enough for a decision.
     NeedsBody,
     Rejected(Rejection),
+}
+
+/// How a wait for a decision has ended, if the request may still pass.
+pub(super) enum Waited {
+    Approved,
+    /// See [`Checked::Lost`].
+    Lost,
 }
 
 /// The kind of call in an approved request's body. It decides how the response is read.
@@ -124,7 +142,7 @@ impl Checker {
     ) -> Checked {
         let mut answer = self.call(request, consumes, CHECK_TIMEOUT).await;
         let is_unread = request.body.is_unread();
-        if is_unread && matches!(answer, Ok(Some(Answer::NeedsBody(_)))) {
+        if is_unread && matches!(answer_in(&answer), Some(Answer::NeedsBody(_))) {
             return Checked::NeedsBody;
         }
         if is_unread || !is_in_doubt(&answer) {
@@ -154,14 +172,40 @@ impl Checker {
     }
 
     /// Waits until an approval is granted, without consuming it. It ends before the deadline of a
-    /// gRPC call, so that the client reads why the call is held.
-    pub(super) async fn wait(&self, request: &Prepared, approval: Uuid) -> Result<(), Rejection> {
-        let remaining = request.deadline.map_or(WAIT_TIMEOUT, Deadline::remaining);
-        let timeout = remaining.clamp(WAIT_MARGIN, WAIT_TIMEOUT);
-        let answer = self.call(request, Consumes::PollOnly(approval), timeout).await;
-        match answer.map_err(|error| rejection(&error))? {
+    /// gRPC call, so that the client reads why the call is held. An outage does not end it before
+    /// `until`. `is_resumed`: the request has already waited for another approval.
+    pub(super) async fn wait(
+        &self,
+        request: &Prepared,
+        approval: Uuid,
+        until: Instant,
+        mut is_resumed: bool,
+    ) -> Result<Waited, Rejection> {
+        let response = loop {
+            let mut timeout = request.deadline.map_or(WAIT_TIMEOUT, Deadline::remaining);
+            if is_resumed {
+                // Otherwise the authority would grant the route's whole `wait` again.
+                timeout =
+                    timeout.min(until.saturating_duration_since(Instant::now()) + WAIT_MARGIN);
+            }
+            let timeout = timeout.clamp(WAIT_MARGIN, WAIT_TIMEOUT);
+            let response = self.call(request, Consumes::PollOnly(approval), timeout).await;
+
+            let has_time = Instant::now() + WAIT_RETRY_DELAY < until
+                && request
+                    .deadline
+                    .is_none_or(|end| end.remaining() > WAIT_RETRY_DELAY + WAIT_MARGIN);
+            if !(is_unavailable(&response) && has_time) {
+                break response.map_err(|error| rejection(&error))?;
+            }
+            sleep(WAIT_RETRY_DELAY).await;
+            is_resumed = true;
+        };
+
+        match response.answer {
             // After `Forward`, a reload has opened the route. Another check follows either way.
-            Some(Answer::Ready(_) | Answer::Forward(_)) => Ok(()),
+            Some(Answer::Ready(_) | Answer::Forward(_)) => Ok(Waited::Approved),
+            Some(Answer::Reject(_)) if response.may_ask_again => Ok(Waited::Lost),
             Some(Answer::Reject(response) | Answer::OutcomeUnknown(response)) => {
                 Err(response.into())
             }
@@ -171,13 +215,36 @@ impl Checker {
         }
     }
 
-    /// The answer is `None` if this version does not know it.
-    async fn call(
+    /// Asks what became of a user's held request, and waits up to `wait` while it is pending.
+    pub(super) async fn status(
         &self,
-        request: &Prepared,
-        consumes: Consumes,
-        timeout: Duration,
-    ) -> Result<Option<Answer>, Error> {
+        query: &StatusQuery,
+        user: &OnBehalfOf,
+        wait: Duration,
+    ) -> Result<GetHttpRequestStatusResponse, Rejection> {
+        let message = || GetHttpRequestStatusRequest {
+            namespace: query.namespace.to_string(),
+            approval_id: query.id.to_string(),
+            backend: self.backend.to_string(),
+            on_behalf_of: user.to_string(),
+            wait: wait.try_into().ok(),
+        };
+        // The authority waits for at most four fifths of a call's timeout.
+        let timeout = RETRY_TIMEOUT + wait + wait / 4;
+        let response =
+            self.authority.gate.call_service_once(timeout, message, |channel, message| async {
+                HttpCheckServiceClient::new(channel).get_http_request_status(message).await
+            });
+        response.await.map_err(|error| match error.reason().as_str() {
+            "APPROVAL_NOT_FOUND" => Rejection::unknown_status_url(),
+            _ => {
+                self.record_error(&error);
+                rejection(&error)
+            }
+        })
+    }
+
+    async fn call(&self, request: &Prepared, consumes: Consumes, timeout: Duration) -> Called {
         let start = Instant::now();
         let mut answer = self.call_once(request, consumes, timeout).await;
         if matches!(&answer, Err(Error::Unavailable(status)) if reason(status) == "CERTIFICATE_EXPIRED")
@@ -190,20 +257,19 @@ impl Checker {
 
         match &answer {
             Ok(_) => self.outage.record_success(),
-            Err(error @ Error::Unavailable(_)) => {
-                self.outage.record_failure(Sentence(&error.to_string()))
-            }
-            Err(error) => self.outage.record_refusal(Sentence(&error.to_string())),
+            Err(error) => self.record_error(error),
         }
-        Ok(answer?.answer)
+        answer
     }
 
-    async fn call_once(
-        &self,
-        request: &Prepared,
-        consumes: Consumes,
-        timeout: Duration,
-    ) -> Result<CheckHttpRequestResponse, Error> {
+    fn record_error(&self, error: &Error) {
+        match error {
+            Error::Unavailable(_) => self.outage.record_failure(Sentence(&error.to_string())),
+            _ => self.outage.record_refusal(Sentence(&error.to_string())),
+        }
+    }
+
+    async fn call_once(&self, request: &Prepared, consumes: Consumes, timeout: Duration) -> Called {
         self.authority
             .gate
             .call_service_once(
@@ -238,13 +304,26 @@ impl Checker {
     }
 }
 
-const INVALID_ANSWER: &str = "the authority gave no valid answer";
+pub(super) const INVALID_ANSWER: &str = "the authority gave no valid answer";
+
+type Called = Result<CheckHttpRequestResponse, Error>;
+
+/// `None` after an error, or if this version does not know the answer.
+fn answer_in(called: &Called) -> Option<&Answer> {
+    called.as_ref().ok()?.answer.as_ref()
+}
 
 /// Reads the answer to a consuming check, and refuses any that it does not understand.
-fn read(answer: Option<Answer>) -> Checked {
-    let checked = match answer {
+fn read(response: CheckHttpRequestResponse) -> Checked {
+    let checked = match response.answer {
         Some(Answer::Forward(changes)) => read_forward(changes),
-        Some(Answer::Wait(wait)) => wait.approval_id.parse().ok().map(Checked::Pending),
+        Some(Answer::Wait(wait)) => {
+            // Servers before 0.3.0 send no duration, and end the wait themselves.
+            let duration = wait.duration.and_then(|duration| duration.try_into().ok());
+            let duration = duration.unwrap_or(WAIT_TIMEOUT).min(WAIT_TIMEOUT);
+            wait.approval_id.parse().ok().map(|id| Checked::Pending(id, duration))
+        }
+        Some(Answer::Reject(_)) if response.may_ask_again => Some(Checked::Lost),
         Some(Answer::Reject(response) | Answer::OutcomeUnknown(response)) => {
             Some(Checked::Rejected(response.into()))
         }
@@ -280,9 +359,9 @@ fn rejection(error: &Error) -> Rejection {
 }
 
 /// Whether a check may have consumed an approval although it does not say so.
-fn is_in_doubt(answer: &Result<Option<Answer>, Error>) -> bool {
-    match answer {
-        Ok(answer) => matches!(answer, Some(Answer::OutcomeUnknown(_))),
+fn is_in_doubt(called: &Called) -> bool {
+    match called {
+        Ok(response) => matches!(response.answer, Some(Answer::OutcomeUnknown(_))),
         // The authority's own errors have details, and mean that nothing was consumed.
         Err(Error::Unavailable(status)) => {
             let mut causes = successors(status.source(), |&cause| cause.source());
@@ -294,8 +373,8 @@ fn is_in_doubt(answer: &Result<Option<Answer>, Error>) -> bool {
 }
 
 /// Whether a retry may get another answer.
-fn is_unavailable(answer: &Result<Option<Answer>, Error>) -> bool {
-    match answer {
+fn is_unavailable(called: &Called) -> bool {
+    match called.as_ref().map(|response| &response.answer) {
         Ok(Some(Answer::OutcomeUnknown(_))) => true,
         Ok(Some(Answer::Reject(response))) => {
             Rejection::from(response.clone()).is(RejectionKind::Unavailable)
@@ -319,6 +398,7 @@ mod tests {
     fn unknown_or_unexpected_answer_is_refused() {
         let id = Uuid::max().to_string();
         let plain = answer::CallKind::Plain.into();
+        let read = |answer| read(CheckHttpRequestResponse { answer, may_ask_again: false });
         assert!(matches!(read(approved(&id, plain)), Checked::Approved { .. }));
         for answer in [
             None,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{escape::Sentence, ext_authz::RejectionKind};
+use approval_api::{ask_again, escape::Sentence, ext_authz::RejectionKind};
 use approval_client::proto::ReportResultRequest;
 use approval_core::approval::gate::Consumes;
 use http::{HeaderValue, Request, Response, StatusCode, header::ACCEPT_ENCODING};
@@ -12,14 +12,14 @@ use hyper_util::rt::TokioIo;
 use tokio::{
     io::{copy, split},
     sync::{Semaphore, oneshot},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::{
-    check::{CallKind, Checked, Checker, ConsumedApproval},
+    check::{CallKind, Checked, Checker, ConsumedApproval, Waited},
     client::{Busy, Client},
     grpc,
     outcome::{PendingOutcome, Protocol},
@@ -29,15 +29,19 @@ use super::{
     request::{Prepared, Rules},
     response::ResponseBody,
     result::{BackendOutcome, Report},
+    status::StatusQuery,
     upstream::{Failure, Upstream},
 };
 
+/// Ends a loop, as between two authorities with different databases behind one address.
+const MAX_LOST_REQUESTS: u32 = 5;
+
 pub(super) type ReplyBody = Either<ResponseBody, Full<Bytes>>;
-type Reply = Response<ReplyBody>;
+pub(super) type Reply = Response<ReplyBody>;
 
 pub(super) struct Gateway {
     pub(super) rules: Rules,
-    checker: Checker,
+    pub(super) checker: Checker,
     upstream: Upstream,
     /// Reserved before a check, so that no approval is spent on a request that cannot be sent.
     backend_capacity: Arc<Semaphore>,
@@ -51,12 +55,14 @@ pub(super) struct Gateway {
 }
 
 /// A request in progress.
-struct Exchange {
-    request: Prepared,
-    record: RequestRecord,
-    client: Client,
+pub(super) struct Exchange {
+    pub(super) request: Prepared,
+    pub(super) record: RequestRecord,
+    pub(super) client: Client,
     /// A check that outlives its client still counts against the limit of connections.
     busy: Busy,
+    /// How many of its requests for approval a failover or a restore has ended.
+    lost_requests: u32,
 }
 
 /// What follows a check.
@@ -65,7 +71,10 @@ enum Step {
     /// The request needs no approval.
     Forward(Box<Exchange>),
     ReadBody(Box<Exchange>),
-    Wait(Box<Exchange>, Uuid),
+    /// It may wait this long for the decision about this approval.
+    Wait(Box<Exchange>, Uuid, Duration),
+    /// See [`Checked::Lost`].
+    AskAgain(Box<Exchange>),
 }
 
 impl Gateway {
@@ -117,42 +126,62 @@ impl Gateway {
             Err(rejection) => return (reject(record, rejection), None),
         };
         record.user = Some(request.user.clone());
+        if let Some(query) = StatusQuery::parse(&request.method, &request.target) {
+            let busy = client.busy();
+            let exchange =
+                Exchange { request, record, busy: client.busy(), client, lost_requests: 0 };
+            return (Box::pin(self.serve_status(exchange, query)).await, Some(busy));
+        }
+
         let Ok(reservation) = self.backend_capacity.clone().try_acquire_owned() else {
             request.body.discard();
             return (reject(record, Rejection::unavailable("too many requests are open")), None);
         };
         client.reservation = Some(Arc::new(reservation));
         let busy = client.busy();
-        let exchange = Exchange { request, record, busy: client.busy(), client };
+        let exchange = Exchange { request, record, busy: client.busy(), client, lost_requests: 0 };
         (self.pass(Box::new(exchange)).await, Some(busy))
     }
 
     /// hyper drops this future when the client disconnects.
     async fn pass(self: &Arc<Self>, mut exchange: Box<Exchange>) -> Reply {
         let mut consumes = Consumes::Any;
+        let mut wait_end = None;
         loop {
             if exchange.request.is_past_deadline() {
                 return exchange.reject(Rejection::past_deadline());
             }
             let (sender, step) = oneshot::channel();
             self.tasks.spawn(self.clone().check(exchange, consumes, sender));
-            let prepared = match step.await {
+            let next = match step.await {
                 Ok(Step::Reply(reply)) => return reply,
                 Ok(Step::Forward(exchange)) => return self.forward_allowed(*exchange).await,
                 Ok(Step::ReadBody(returned)) => {
                     exchange = returned;
                     let deadline = exchange.request.deadline;
-                    exchange.request.body.read(deadline).await
+                    exchange.request.body.read(deadline).await.map(|()| consumes)
                 }
-                Ok(Step::Wait(returned, approval)) => {
-                    (exchange, consumes) = (returned, Consumes::Only(approval));
-                    Box::pin(self.wait(&exchange, approval)).await
+                Ok(Step::Wait(returned, approval, duration)) => {
+                    exchange = returned;
+                    let is_resumed = wait_end.is_some();
+                    let until = *wait_end.get_or_insert_with(|| Instant::now() + duration);
+                    let waiting = self.checker.wait(&exchange.request, approval, until, is_resumed);
+                    match Box::pin(self.unless_abandoned(&exchange, waiting)).await {
+                        Ok(Waited::Approved) => Ok(Consumes::Only(approval)),
+                        Ok(Waited::Lost) => exchange.ask_again(),
+                        Err(rejection) => Err(rejection),
+                    }
+                }
+                Ok(Step::AskAgain(returned)) => {
+                    exchange = returned;
+                    exchange.ask_again()
                 }
                 Err(_panic) => return Rejection::backend_failed().0.map(Either::Right),
             };
-            if let Err(rejection) = prepared {
-                return exchange.reject(rejection);
-            }
+            consumes = match next {
+                Ok(consumes) => consumes,
+                Err(rejection) => return exchange.reject(rejection),
+            };
         }
     }
 
@@ -178,19 +207,25 @@ impl Gateway {
                 // Boxed, so that other requests need no memory for it.
                 return Box::pin(self.execute(*exchange, approval, is_exclusive, kind, next)).await;
             }
-            Checked::Pending(approval) => {
+            Checked::Pending(approval, duration) => {
                 exchange.record.outcome = RejectionKind::Pending.label().into();
                 exchange.record.approval = Some(approval);
-                Step::Wait(exchange, approval)
+                Step::Wait(exchange, approval, duration)
             }
+            Checked::Lost => Step::AskAgain(exchange),
             Checked::NeedsBody => Step::ReadBody(exchange),
             Checked::Rejected(rejection) => Step::Reply(exchange.reject(rejection)),
         };
         drop(next.send(step));
     }
 
-    async fn wait(&self, exchange: &Exchange, approval: Uuid) -> Result<(), Rejection> {
-        tokio::select! {
+    /// Waits for the authority while the client is connected, and its token is valid.
+    pub(super) async fn unless_abandoned<T>(
+        &self,
+        exchange: &Exchange,
+        waiting: impl Future<Output = Result<T, Rejection>>,
+    ) -> Result<T, Rejection> {
+        let answer = tokio::select! {
             biased;
             () = exchange.client.disconnected(), if exchange.request.body.is_complete() => {
                 return Err(Rejection::abandoned());
@@ -198,9 +233,10 @@ impl Gateway {
             () = self.draining.cancelled() => {
                 return Err(Rejection::unavailable("the proxy is shutting down"));
             }
-            decided = self.checker.wait(&exchange.request, approval) => decided?,
-        }
-        self.rules.authenticate_again(&exchange.request)
+            answer = waiting => answer?,
+        };
+        self.rules.authenticate_again(&exchange.request)?;
+        Ok(answer)
     }
 
     async fn forward_allowed(&self, exchange: Exchange) -> Reply {
@@ -318,7 +354,22 @@ impl Gateway {
 }
 
 impl Exchange {
-    fn reject(self, rejection: Rejection) -> Reply {
+    /// Starts over after a failover or a restore. The request was never allowed, so it has not run.
+    fn ask_again(&mut self) -> Result<Consumes, Rejection> {
+        self.lost_requests += 1;
+        if self.lost_requests > MAX_LOST_REQUESTS {
+            return Err(Rejection::unavailable(
+                "the authority keeps losing the request for approval",
+            ));
+        }
+
+        let request = self.record.request();
+        tracing::info!(%request, "{}", ask_again::NOTICE);
+        self.request.id = Uuid::new_v4();
+        Ok(Consumes::Any)
+    }
+
+    pub(super) fn reject(self, rejection: Rejection) -> Reply {
         self.request.body.discard();
         reject(self.record, rejection)
     }

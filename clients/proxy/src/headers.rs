@@ -22,7 +22,7 @@ pub(super) const HOP_BY_HOP: [&str; 9] = [
     "upgrade",
 ];
 
-const FORWARDED_HOST: &str = "x-forwarded-host";
+pub(super) const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// Headers that replace `Host` for some backends.
 pub(super) const HOST_OVERRIDES: [&str; 6] = [

@@ -57,6 +57,7 @@ mod response;
 mod result;
 mod server;
 mod stall;
+mod status;
 mod upstream;
 
 /// A further connection replaces an idle one, or is closed if there is none.
@@ -140,7 +141,8 @@ impl ProxyArgs {
         } else {
             Host::Kept(self.keep_host.clone())
         };
-        Ok(Rules { user, host, credentials: files.map(Credentials::load).transpose()? })
+        let credentials = files.map(Credentials::load).transpose()?;
+        Ok(Rules { user, host, credentials, has_tls: self.tls_cert.is_some() })
     }
 }
 

@@ -15,13 +15,16 @@ use super::{grpc, rejection::ABANDONED};
 /// The outcome of a request that needs no approval. It is the only one that is not logged.
 pub(super) const ALLOWED: &str = "allowed";
 pub(super) const APPROVED: &str = "approved";
+/// The outcome of a request for a status URL.
+pub(super) const STATUS: &str = "status";
 pub(super) const WEBSOCKET: &str = "websocket";
 
 /// The outcomes that are exported before their first request, so that an alert sees them rise.
-const OUTCOMES: [&str; 15] = [
+const OUTCOMES: [&str; 16] = [
     ABANDONED,
     ALLOWED,
     APPROVED,
+    STATUS,
     WEBSOCKET,
     "backend_failed",
     "denied",

@@ -46,6 +46,17 @@ impl Rejection {
         rejection
     }
 
+    /// The same for every cause, so that nobody learns of other users' requests.
+    pub(super) fn unknown_status_url() -> Self {
+        let reason = "you have no held request with this status URL";
+        Self::new(
+            StatusCode::NOT_FOUND,
+            "not_found",
+            reason,
+            "You have no held request with this status URL.",
+        )
+    }
+
     pub(super) fn abandoned() -> Self {
         Self::not_executed(StatusCode::BAD_REQUEST, ABANDONED, "the client has disconnected")
     }

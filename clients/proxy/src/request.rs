@@ -25,6 +25,7 @@ use super::{
     grpc::{self, Deadline},
     headers::{Host, normalise_http2, only, remove_hop_by_hop, websocket_upgrade},
     rejection::{Rejection, to_header},
+    status,
 };
 
 /// Their response repeats the request. `TRACK` is the name in IIS.
@@ -78,6 +79,8 @@ pub(super) struct Rules {
     pub(super) user: User,
     pub(super) host: Host,
     pub(super) credentials: Option<Credentials>,
+    /// Whether clients connect with TLS.
+    pub(super) has_tls: bool,
 }
 
 /// A request that is ready for the check, and after it for the backend.
@@ -96,6 +99,8 @@ pub(super) struct Prepared {
     pub(super) deadline: Option<Deadline>,
     /// The client's side of the WebSocket that it asks for. Only then `headers` has an `Upgrade`.
     pub(super) upgrade: Option<OnUpgrade>,
+    /// The start of the status URLs, as this client reaches them.
+    status_url_prefix: String,
     /// The client token that it has presented.
     token: Option<TokenHash>,
 }
@@ -106,6 +111,7 @@ impl Rules {
         let is_chunked = head.headers.contains_key(TRANSFER_ENCODING);
         let has_length = head.headers.contains_key(CONTENT_LENGTH);
         let protocol = websocket_upgrade(&head.headers);
+        let status_url_prefix = status::url_prefix(&head, self.has_tls);
         // hyper sends `100 Continue` when we read the body.
         let is_sending = head.headers.remove(header::EXPECT).is_none() && !body.is_end_stream();
         let (token, target, user) = match self.normalise(&mut head) {
@@ -155,6 +161,7 @@ impl Rules {
             is_grpc,
             deadline,
             upgrade,
+            status_url_prefix,
             token,
         })
     }
@@ -258,6 +265,7 @@ impl Prepared {
             body: self.body.checked(),
             body_extent: body_extent.into(),
             request_id: self.id.to_string(),
+            status_url_prefix: self.status_url_prefix.clone(),
             ..Default::default()
         }
     }

@@ -1,5 +1,7 @@
 //! The headers and error bodies that the authority, the built-in proxy and the MCP wrapper share.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 /// The header that tells the backend which approval was used. Senders cannot set it.
@@ -10,6 +12,9 @@ pub const STATUS_HEADER: &str = "x-approval-status";
 
 /// The longest warning. It shares the 2,000 characters of a reason with the requester's own reason.
 pub const MAX_WARNING_CHARS: usize = 600;
+
+/// The longest wait of a status URL. Many clients and load balancers give up after 60 s.
+pub const MAX_STATUS_WAIT: Duration = Duration::from_secs(50);
 
 /// The form of an error body. Some clients print an error only in the form of their own API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

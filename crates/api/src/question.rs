@@ -26,9 +26,7 @@ pub fn of(approval: &Approval) -> Option<&str> {
 /// without a cooldown, it quotes only that denial. `None` if there was neither.
 pub fn sentences(approval: &Approval, advice: &str) -> Option<String> {
     match (of(approval), approval.previous_denial_reason.as_str()) {
-        (Some(question), _) => {
-            Some(format!("An approver asked for a change: {}. {advice}", quote(question)))
-        }
+        (Some(question), _) => Some(asked(question, advice)),
         (None, "") => None,
         (None, reason) => {
             Some(format!("An approver denied the previous request: {}.", quote(reason)))
@@ -36,8 +34,13 @@ pub fn sentences(approval: &Approval, advice: &str) -> Option<String> {
     }
 }
 
-/// On one line, and unable to close its own quotes.
-fn quote(text: &str) -> String {
+/// Quotes an approver's question, followed by `advice`.
+pub fn asked(question: &str, advice: &str) -> String {
+    format!("An approver asked for a change: {}. {advice}", quote(question))
+}
+
+/// An approver's words on one line, and unable to close their own quotes.
+pub fn quote(text: &str) -> String {
     format!("\"{}\"", Sentence(&text.replace('\\', "\\\\").replace('"', "\\\"")))
 }
 

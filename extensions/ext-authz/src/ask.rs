@@ -43,8 +43,13 @@ impl Ask {
 
     /// Whether no other request can pass on the same approval.
     fn is_exclusive(&self) -> bool {
-        let retry_may_pass = self.idempotent && !self.has_proxy_key && self.call.key.is_some();
+        let retry_may_pass = self.idempotent && self.has_sender_key();
         !retry_may_pass
+    }
+
+    /// Whether the sender has set an `Idempotency-Key` that the gate gets.
+    pub(super) fn has_sender_key(&self) -> bool {
+        self.call.key.is_some() && !self.has_proxy_key
     }
 
     /// What the sender asked to consume. With separate checks, the proxy adds the approval id, so
@@ -83,17 +88,14 @@ impl AuthorizationService {
         // the request.
         let request = if ask.waiting.is_enabled() { counted.take() } else { None };
         let mut guard = CountOnDrop { traffic: &self.traffic, request };
-        let answer = ask
-            .waiting
-            .ask(&self.approvals, deadline, slot, caller.clone(), ask.call.clone())
-            .await;
+        let answer = wait::ask_gate(&self.approvals, deadline, slot, caller.clone(), &ask).await;
         let request = guard.request.take().or(counted.take());
 
         // If the proxy waits, its last check counts the request.
         if let Ok(answer) = &answer
-            && let Some(id) = ask.waiting.proxy_waits_for(ask.call.consumes, answer)
+            && let Some((id, duration)) = ask.waiting.proxy_waits_for(ask.call.consumes, answer)
         {
-            return Outcome::Wait { approval_id: id.to_owned() };
+            return Outcome::Wait { approval_id: id.to_owned(), duration };
         }
 
         if let Some(mut request) = request

@@ -26,6 +26,7 @@ mod other_headers;
 mod plan;
 mod reports;
 mod response;
+mod status;
 mod stops;
 mod traffic;
 mod user;

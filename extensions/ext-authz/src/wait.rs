@@ -2,9 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::ext_authz::RejectionKind;
+use approval_api::{
+    ask_again::{self, KeySource, RequestEnd},
+    ext_authz::RejectionKind,
+};
 use approval_core::{
-    approval::{State, gate::Consumes},
+    approval::{CancelCause, State, gate::Consumes},
     error::Error,
 };
 use approval_routes::Wait;
@@ -16,7 +19,7 @@ use approval_service::{
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::response::Rejection;
+use super::{ask::Ask, response::Rejection};
 
 /// How a check treats the `wait` of its route.
 #[derive(Clone, Copy)]
@@ -36,36 +39,40 @@ impl Waiting {
         }
     }
 
-    /// The approval's id, if the proxy should follow this answer with a check that waits.
-    pub(super) fn proxy_waits_for(self, consumes: Consumes, answer: &GateAnswer) -> Option<&str> {
+    /// The approval's id and the route's `wait`, if the proxy should follow this answer with a
+    /// check that waits.
+    pub(super) fn proxy_waits_for(
+        self,
+        consumes: Consumes,
+        answer: &GateAnswer,
+    ) -> Option<(&str, Duration)> {
         match self {
-            Self::InSeparateChecks(_) if self.is_enabled() && consumes == Consumes::Any => {
-                approvable_id(answer)
+            Self::InSeparateChecks(wait) if self.is_enabled() && consumes == Consumes::Any => {
+                Some((approvable_id(answer)?, wait.within(None)))
             }
             Self::InSeparateChecks(_) | Self::InOneCheck(_) => None,
         }
     }
+}
 
-    /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
-    /// that approval, and consumes it unless the proxy has cancelled the check.
-    ///
-    /// Fails with [`Error::Cancelled`] or [`Error::NotApproved`] if the approval is closed in
-    /// another way, for example because an identical request has consumed it.
-    pub(super) async fn ask(
-        self,
-        approvals: &Arc<ApprovalService>,
-        deadline: Option<Duration>,
-        slot: &Arc<CallSlot>,
-        caller: Caller,
-        call: ParsedRequire,
-    ) -> Result<GateAnswer, Error> {
-        match self {
-            Self::InOneCheck(wait) => {
-                ask_in_one_check(approvals, wait, deadline, slot, caller, call).await
-            }
-            Self::InSeparateChecks(wait) => {
-                ask_in_separate_checks(approvals, wait, deadline, slot, caller, call).await
-            }
+/// Asks the gate. If the request is pending and a slot is free, waits for the decision about that
+/// approval, and consumes it unless the proxy has cancelled the check.
+///
+/// Fails with [`Error::Cancelled`] or [`Error::NotApproved`] if the approval is closed in another
+/// way, for example because an identical request has consumed it.
+pub(super) async fn ask_gate(
+    approvals: &Arc<ApprovalService>,
+    deadline: Option<Duration>,
+    slot: &Arc<CallSlot>,
+    caller: Caller,
+    ask: &Ask,
+) -> Result<GateAnswer, Error> {
+    match ask.waiting {
+        Waiting::InOneCheck(wait) => {
+            ask_in_one_check(approvals, wait, deadline, slot, caller, ask).await
+        }
+        Waiting::InSeparateChecks(wait) => {
+            ask_in_separate_checks(approvals, wait, deadline, slot, caller, ask.call.clone()).await
         }
     }
 }
@@ -76,31 +83,56 @@ async fn ask_in_one_check(
     deadline: Option<Duration>,
     slot: &Arc<CallSlot>,
     caller: Caller,
-    call: ParsedRequire,
+    ask: &Ask,
 ) -> Result<GateAnswer, Error> {
+    let call = &ask.call;
     let wait = wait.within(deadline);
     // A proxy that names an approval, or asks not to consume one, does its own waiting.
     if wait.is_zero() || call.consumes != Consumes::Any {
-        return approvals.ask_gate(deadline, slot, caller, call).await;
+        return approvals.ask_gate(deadline, slot, caller, call.clone()).await;
     }
 
-    let until = Instant::now() + wait;
-    let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
-    let wait = until.saturating_duration_since(Instant::now());
-    if wait.is_zero() {
-        return Ok(answer);
-    }
-    let Some(id) = approvable_id(&answer) else {
-        return Ok(answer);
-    };
-    let id = id.parse().map_err(Error::internal)?;
-    drop(answer);
+    let start = Instant::now();
+    loop {
+        let deadline = deadline.map(|deadline| deadline.saturating_sub(start.elapsed()));
+        let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
+        let wait = wait.saturating_sub(start.elapsed());
+        if wait.is_zero() {
+            return Ok(answer);
+        }
+        let Some(id) = approvable_id(&answer) else {
+            return Ok(answer);
+        };
+        let id = id.parse().map_err(Error::internal)?;
+        drop(answer);
 
-    // Name the approval. If two identical requests wait, the first consumes the approval, and
-    // the second must then fail instead of creating a new request.
-    let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
-    // `wait` already ends before the deadline.
-    approvals.ask_gate(None, slot, caller, call).await
+        // Name the approval. If two identical requests wait, the first consumes the approval, and
+        // the second must then fail instead of creating a new request.
+        let named = ParsedRequire { consumes: Consumes::Only(id), wait, ..call.clone() };
+        // `wait` already ends before the deadline.
+        match approvals.ask_gate(None, slot, caller.clone(), named).await {
+            Err(error)
+                if request_end(&error).should_ask_again(key_source(ask.has_sender_key())) =>
+            {
+                tracing::info!(approval = %id, "{}", ask_again::NOTICE);
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// What an error of the gate says about the request that the call has named.
+pub(super) fn request_end(error: &Error) -> RequestEnd {
+    match error {
+        Error::Cancelled(CancelCause::Restore) => RequestEnd::Restore,
+        Error::ApprovalNotFound => RequestEnd::NotFound,
+        _ => RequestEnd::Other,
+    }
+}
+
+/// An `Idempotency-Key` of the sender counts instead of the proxy's own id for the request.
+pub(super) fn key_source(has_sender_key: bool) -> KeySource {
+    if has_sender_key { KeySource::Given } else { KeySource::Generated }
 }
 
 /// Answers any of the proxy's three checks. Only the second one waits.

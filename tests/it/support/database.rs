@@ -129,6 +129,11 @@ impl Database {
         restored
     }
 
+    /// Has the same effect as a promotion, in the cluster that all tests share.
+    pub async fn change_timeline(&self) {
+        self.execute("UPDATE approval_authority.history SET timeline = timeline + 1").await;
+    }
+
     /// The first column of the first row.
     pub async fn count(&self, query: &str) -> i64 {
         let row = self.connect().await.query_one(query, &[]).await.unwrap();

@@ -272,6 +272,16 @@ impl Caller {
         Ok(grpc.unary(Request::new(check), path, codec).await?.into_inner().answer.unwrap())
     }
 
+    pub async fn http_status(
+        &self,
+        query: proto::GetHttpRequestStatusRequest,
+    ) -> Result<proto::GetHttpRequestStatusResponse, Status> {
+        let mut grpc = self.grpc.clone();
+        grpc.ready().await.unwrap();
+        let path = "/approvals.v1.HttpCheckService/GetHttpRequestStatus".parse().unwrap();
+        Ok(grpc.unary(Request::new(query), path, ProstCodec::default()).await?.into_inner())
+    }
+
     pub async fn decide(&self, id: &str, decision: Decision) -> Result<proto::Approval, Status> {
         let request = proto::DecideRequest {
             namespace: self.namespace.clone(),

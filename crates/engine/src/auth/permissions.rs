@@ -101,6 +101,8 @@ rpcs! {
     }
     "approvals.v1.HttpCheckService" {
         CheckHttpRequest: Write, &[(Requester, Workspaces)],
+        // Not `Read`, because it would keep its turn while it waits.
+        GetHttpRequestStatus: Write, &[(Requester, Own)],
     }
     "approvals.v1alpha.ReportService" {
         GetStats: Read, READERS,

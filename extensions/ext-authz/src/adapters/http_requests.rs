@@ -1,9 +1,10 @@
-//! `CheckHttpRequest`, which the built-in proxy calls.
+//! `HttpCheckService`, which the built-in proxy calls.
 
 use approval_api::{
     names::OnBehalfOf,
     proto::{
-        CheckHttpRequestRequest, CheckHttpRequestResponse, HttpHeader,
+        CheckHttpRequestRequest, CheckHttpRequestResponse, GetHttpRequestStatusRequest,
+        GetHttpRequestStatusResponse, HttpHeader,
         check_http_request_request::BodyExtent,
         check_http_request_response::{Answer, NeedsBody, Ready, Wait},
     },
@@ -23,7 +24,10 @@ use crate::{
     AuthorizationService, Decided,
     check::{Headers, Protocol, ProxiedRequest, ProxyCheck, Subject},
     response::Outcome,
+    wait::key_source,
 };
+
+const MAX_STATUS_URL_PREFIX_BYTES: usize = 512;
 
 #[tonic::async_trait]
 impl HttpCheckService for AuthorizationService {
@@ -36,6 +40,8 @@ impl HttpCheckService for AuthorizationService {
         require_backends(&authenticated.caller)?;
 
         let (metadata, _, request) = call.into_parts();
+        let status_url_prefix = request.status_url_prefix.clone();
+        let names_approval = !request.approval_id.is_empty();
         let (subject, extensions) = parse(request).map_err(to_status)?;
         let check = ProxyCheck {
             protocol: Protocol::CheckHttpRequest,
@@ -47,7 +53,17 @@ impl HttpCheckService for AuthorizationService {
         };
 
         let decided = self.decide(authenticated, check).await.map_err(to_status)?;
-        Ok(Response::new(CheckHttpRequestResponse { answer: Some(answer(decided)) }))
+        Ok(Response::new(response(decided, &status_url_prefix, names_approval)))
+    }
+
+    async fn get_http_request_status(
+        &self,
+        mut call: Request<GetHttpRequestStatusRequest>,
+    ) -> Result<Response<GetHttpRequestStatusResponse>, Status> {
+        let deadline = timeout_header::of(call.metadata());
+        let authenticated = auth_layer::authenticated(&mut call).map_err(to_status)?;
+        let status = self.status(authenticated, deadline, call.into_inner()).await;
+        status.map(Response::new).map_err(to_status)
     }
 }
 
@@ -62,6 +78,7 @@ fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Erro
         let sent = fields.check("body_extent", parse_extent(extent));
         let consumes = parse_consumes(fields, &request.approval_id, request.consume);
         let request_id = fields.optional("request_id", &request.request_id, parse_request_id);
+        fields.check("status_url_prefix", check_status_url_prefix(&request.status_url_prefix))?;
 
         let http = ProxiedRequest {
             method: method?,
@@ -89,6 +106,13 @@ fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Erro
     })
 }
 
+fn check_status_url_prefix(prefix: &str) -> Result<(), String> {
+    if prefix.len() > MAX_STATUS_URL_PREFIX_BYTES {
+        return Err(format!("must have at most {MAX_STATUS_URL_PREFIX_BYTES} bytes"));
+    }
+    Ok(())
+}
+
 fn parse_headers(entries: Vec<HttpHeader>) -> Result<Headers, String> {
     let raw = entries.into_iter().map(|HttpHeader { mut name, value }| {
         name.make_ascii_lowercase();
@@ -105,17 +129,31 @@ fn parse_extent(extent: BodyExtent) -> Result<BodySent, &'static str> {
     }
 }
 
-fn answer(Decided { outcome, reply }: Decided) -> Answer {
-    match outcome {
+fn response(
+    Decided { mut outcome, reply }: Decided,
+    status_url_prefix: &str,
+    names_approval: bool,
+) -> CheckHttpRequestResponse {
+    let mut may_ask_again = false;
+    if let Outcome::Reject(rejection) = &mut outcome {
+        rejection.add_status_url(status_url_prefix, &reply.format);
+        may_ask_again =
+            names_approval && rejection.request_end.should_ask_again(key_source(reply.has_key));
+    }
+
+    let answer = match outcome {
         Outcome::Pass(pass) => Answer::Forward(reply.forward(pass)),
-        Outcome::Wait { approval_id } => Answer::Wait(Wait { approval_id }),
+        Outcome::Wait { approval_id, duration } => {
+            Answer::Wait(Wait { approval_id, duration: duration.try_into().ok() })
+        }
         Outcome::Ready(_) => Answer::Ready(Ready {}),
         Outcome::NeedsBody => Answer::NeedsBody(NeedsBody {}),
         Outcome::Reject(rejection) if rejection.is_due_to(&Error::OutcomeUnknown) => {
             Answer::OutcomeUnknown(reply.reject(rejection))
         }
         Outcome::Reject(rejection) => Answer::Reject(reply.reject(rejection)),
-    }
+    };
+    CheckHttpRequestResponse { answer: Some(answer), may_ask_again }
 }
 
 #[cfg(test)]

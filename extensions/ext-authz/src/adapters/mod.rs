@@ -31,7 +31,7 @@ fn parse_consumes(fields: &mut FieldParser, approval_id: &str, consume: bool) ->
     Some(Consumes::new(named?, consume))
 }
 
-fn required(value: String) -> Result<String, &'static str> {
+pub(super) fn required(value: String) -> Result<String, &'static str> {
     if value.is_empty() { Err("is required") } else { Ok(value) }
 }
 

@@ -6,6 +6,7 @@ use approval_routes::{Refusal, RefusalKind};
 use approval_service::proto::grpc_status;
 
 use super::{PENDING_RETRY_SECONDS, Rejection};
+use crate::wait::request_end;
 
 impl From<Refusal> for Rejection {
     fn from(Refusal { cause, message }: Refusal) -> Self {
@@ -22,7 +23,8 @@ impl From<Refusal> for Rejection {
 impl From<Error> for Rejection {
     fn from(error: Error) -> Self {
         let why = grpc_status::message(&error);
-        match error {
+        let request_end = request_end(&error);
+        let rejection = match error {
             Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
             Error::RoleMissing
             | Error::ActionUnknown(_)
@@ -41,6 +43,7 @@ impl From<Error> for Rejection {
             },
             // Every error refuses the request. The arms above only choose a better message.
             error => Self { failure: Some(Box::new(error)), ..Self::unavailable(why) },
-        }
+        };
+        Self { request_end, ..rejection }
     }
 }

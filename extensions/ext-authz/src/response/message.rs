@@ -2,11 +2,32 @@
 //! operation never ran if an earlier attempt may have passed. A library can retry without its
 //! caller's knowledge, so that is always possible.
 
-use approval_api::ext_authz::ErrorFormat;
+use approval_api::ext_authz::{ErrorFormat, MAX_STATUS_WAIT};
 use approval_api::{escape::Sentence, ext_authz::RejectionKind};
 use approval_core::approval::OperationResult;
 
 use super::{ApprovalSummary, Earlier, Hints, Rejection};
+
+/// Completes "A person must approve it ...". `url` is empty without an inbox.
+pub(crate) fn approval_place(namespace: &str, id: &str, url: &str) -> String {
+    if url.is_empty() {
+        let command = approval_display::suggested_command(namespace, &format!("approve {id}"));
+        format!("with `{command}`")
+    } else {
+        format!("at {url}")
+    }
+}
+
+/// The result of a request that was let through, without a full stop.
+pub(crate) fn result_sentence(result: Option<OperationResult>) -> &'static str {
+    match result {
+        Some(OperationResult::Succeeded) => "It succeeded",
+        Some(OperationResult::Failed) => "It failed",
+        Some(OperationResult::Unknown) | None => {
+            "Its result is unknown, so check whether it took effect"
+        }
+    }
+}
 
 impl Hints {
     /// Each sentence begins with a space.
@@ -55,14 +76,14 @@ impl Rejection {
             Some(_) | None => return self.message(),
         };
 
-        let ApprovalSummary { id, namespace, url, .. } = approval;
-        let place = if url.is_empty() {
-            format!(
-                "with `{}`",
-                approval_display::suggested_command(namespace, &format!("approve {id}"))
-            )
-        } else {
-            format!("at {url}")
+        let ApprovalSummary { id, namespace, url, status_url, .. } = approval;
+        let place = approval_place(namespace, id, url);
+        let waiting = match status_url.as_str() {
+            "" => String::new(),
+            url => format!(
+                " To wait for the decision, GET {url}?wait={} with the same credentials.",
+                MAX_STATUS_WAIT.as_secs()
+            ),
         };
         let next_step = if approval.is_change_requested {
             "A person can approve it"
@@ -70,11 +91,26 @@ impl Rejection {
             "Repeat the same request once a person has approved it"
         };
         format!(
-            "This attempt was not executed, because this request needs an approval.{}{} \
+            "This attempt was not executed, because this request needs an approval.{}{}{waiting} \
              {next_step} {place}",
             approval.sentences(),
             self.hints.sentences()
         )
+    }
+
+    /// The status of a pending tool call that the wrapper keeps as a task.
+    pub(super) fn task_message(&self) -> Option<String> {
+        let approval = self.approval.as_deref().filter(|_| self.kind == RejectionKind::Pending)?;
+        let ApprovalSummary { id, namespace, url, .. } = approval;
+        if !self.blocked_reason.is_empty() {
+            let why = &self.blocked_reason;
+            return Some(format!("Approval {id} is pending, but it cannot be approved: {why}."));
+        }
+        Some(format!(
+            "This call has not run yet.{} A person must approve it {}",
+            approval.sentences(),
+            approval_place(namespace, id, url)
+        ))
     }
 
     /// The message for a model.
@@ -131,11 +167,7 @@ impl Rejection {
                      Idempotency-Key may have been executed."
                 );
             }
-            Earlier::Passed(Some(OperationResult::Succeeded)) => "It succeeded",
-            Earlier::Passed(Some(OperationResult::Failed)) => "It failed",
-            Earlier::Passed(Some(OperationResult::Unknown) | None) => {
-                "Its result is unknown, so check whether it took effect"
-            }
+            Earlier::Passed(result) => result_sentence(result),
         };
 
         let approval = self.approval.as_ref().map(|about| format!(" with approval {}", about.id));

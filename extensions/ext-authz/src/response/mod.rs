@@ -4,6 +4,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use approval_api::{
+    ask_again::RequestEnd,
     ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER, tool_error},
     proto::{self, HttpHeader, check_http_request_response::Rejection as HttpRejection},
     question,
@@ -21,7 +22,10 @@ use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
-pub(super) use self::outcome::{Outcome, Pass, Reply};
+pub(super) use self::{
+    message::{approval_place, result_sentence},
+    outcome::{Outcome, Pass, Reply},
+};
 
 mod causes;
 mod message;
@@ -85,6 +89,8 @@ pub(super) struct ApprovalSummary {
     title: String,
     /// The URL of the approval's page. Empty if there is none, or if there is no need to open it.
     url: String,
+    /// Where the sender can wait for the decision. Empty if its proxy serves no such URL.
+    status_url: String,
     /// Whether an approver has asked for a change to it, or to the request that it repeats.
     is_change_requested: bool,
     /// See [`question::sentences`].
@@ -101,6 +107,7 @@ impl ApprovalSummary {
             action: approval.action.clone(),
             title: approval.title.clone(),
             url: String::new(),
+            status_url: String::new(),
             is_change_requested: question::of(approval).is_some(),
             question_or_denial: question::sentences(approval, question::ADVICE),
             progress: approval_display::progress(approval),
@@ -124,6 +131,8 @@ pub(super) struct Rejection {
     earlier: Earlier,
     /// Set if the gate could not decide.
     failure: Option<Box<Error>>,
+    /// What became of the approval that the check has named.
+    pub(super) request_end: RequestEnd,
 }
 
 /// What is known about earlier attempts of a rejected request.
@@ -173,6 +182,7 @@ impl Rejection {
             retry_after: None,
             earlier: Earlier::Nothing,
             failure: None,
+            request_end: RequestEnd::Other,
         }
     }
 
@@ -182,6 +192,17 @@ impl Rejection {
 
     fn is_change_requested(&self) -> bool {
         self.approval.as_ref().is_some_and(|approval| approval.is_change_requested)
+    }
+
+    /// Tells the sender of a held plain HTTP request where it can wait for the decision.
+    pub(super) fn add_status_url(&mut self, prefix: &str, format: &ResponseFormat) {
+        if self.kind == RejectionKind::Pending
+            && matches!(format, ResponseFormat::Http(..))
+            && !prefix.is_empty()
+            && let Some(approval) = &mut self.approval
+        {
+            approval.status_url = format!("{prefix}/{}/{}", approval.namespace, approval.id);
+        }
     }
 
     /// Whether the gate could not decide because of this error.
@@ -300,9 +321,12 @@ impl Rejection {
     fn http_body(&self, code: u16, errors: ErrorFormat) -> Value {
         let mut body =
             errors.body(code, self.kind.label(), &self.reason, &self.message_for(errors));
-        if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
+        if let Some(ApprovalSummary { id, action, status_url, .. }) = self.approval.as_deref() {
             body["approval_id"] = id.as_str().into();
             body["action"] = action.as_str().into();
+            if !status_url.is_empty() {
+                body["status_url"] = status_url.as_str().into();
+            }
         }
         if self.is_change_requested() {
             body["change_requested"] = true.into();

@@ -1,5 +1,7 @@
 //! The outcome of a check, and the response that it becomes.
 
+use std::time::Duration;
+
 use approval_api::{
     ext_authz::{APPROVAL_ID_HEADER, RejectionKind},
     proto::check_http_request_response::{CallKind, ConsumedApproval, Forward},
@@ -13,6 +15,8 @@ pub(crate) enum Outcome {
     /// The request is pending, and the proxy should wait for the decision in another check.
     Wait {
         approval_id: String,
+        /// The route's `wait`.
+        duration: Duration,
     },
     /// The check has consumed nothing, but a consuming check would pass.
     Ready(Option<Box<ApprovalSummary>>),

@@ -1,6 +1,7 @@
 //! The response of `CheckToolCall`.
 
 use approval_api::{
+    ask_again::KeySource,
     ext_authz::RejectionKind,
     proto::v1alpha::{CheckToolCallResponse, ToolCallOutcome},
 };
@@ -10,13 +11,25 @@ use super::{ApprovalSummary, Pass, Rejection};
 
 /// Fails if the gate could not decide, so that the caller retries as it does for other calls.
 pub(crate) fn response(decision: Result<Pass, Rejection>) -> Result<CheckToolCallResponse, Error> {
+    let may_ask_again = decision
+        .as_ref()
+        .is_err_and(|rejection| rejection.request_end.should_ask_again(KeySource::Generated));
+    let task_message =
+        decision.as_ref().err().and_then(Rejection::task_message).unwrap_or_default();
     let (outcome, explanation, approval) = match decision {
         Ok(pass) => (ToolCallOutcome::Allowed, String::new(), pass.approval),
         Err(Rejection { failure: Some(error), .. }) => return Err(*error),
         Err(rejection) => (outcome(rejection.kind), rejection.message(), rejection.approval),
     };
     let ApprovalSummary { id: approval_id, namespace, .. } = *approval.unwrap_or_default();
-    Ok(CheckToolCallResponse { outcome: outcome.into(), approval_id, namespace, explanation })
+    Ok(CheckToolCallResponse {
+        outcome: outcome.into(),
+        approval_id,
+        namespace,
+        explanation,
+        task_message,
+        may_ask_again,
+    })
 }
 
 fn outcome(kind: RejectionKind) -> ToolCallOutcome {

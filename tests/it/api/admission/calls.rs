@@ -72,6 +72,7 @@ async fn every_rpc_waits_only_for_its_callers_turns_of_its_class() {
             | Rpc::PutWorkspace
             | Rpc::DeleteWorkspace
             | Rpc::CheckHttpRequest
+            | Rpc::GetHttpRequestStatus
             | Rpc::CheckToolCall
             | Rpc::Check => vec![(0, None), (LARGE_BYTES, Some(LargeRequests))],
             Rpc::Decide | Rpc::RevokeApproval | Rpc::Stop => {

@@ -125,6 +125,10 @@ fn attempt(rpc: Rpc, id: &str) -> (Value, &'static str) {
             });
             (check, "is not a requester in the namespace")
         }
+        Rpc::GetHttpRequestStatus => (
+            json!({"namespace": ACME, "approvalId": id, "backend": "api", "onBehalfOf": "sam"}),
+            "not_found",
+        ),
         Rpc::Check => unreachable!("it has no JSON form"),
     }
 }

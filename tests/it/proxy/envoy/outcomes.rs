@@ -19,12 +19,19 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
     assert_eq!(held.outcome(), HELD);
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
     assert!(held.headers.contains("content-type: application/json"), "{held:?}");
+    let status_url = format!("http://api/_approvals/default/{}", held.id());
+    let has_status_url = matches!(front, Front::Builtin);
+    let waiting = if has_status_url {
+        format!(" To wait for the decision, GET {status_url}?wait=50 with the same credentials.")
+    } else {
+        String::new()
+    };
     let message = format!(
-        "This attempt was not executed, because this request needs an approval. Repeat the same \
-         request once a person has approved it with `approvalctl approve {}`",
+        "This attempt was not executed, because this request needs an approval.{waiting} Repeat \
+         the same request once a person has approved it with `approvalctl approve {}`",
         held.id()
     );
-    let expected = json!({
+    let mut expected = json!({
         "approval_status": "pending_approval",
         "approval_id": held.id(),
         "action": "delete_workspace",
@@ -32,6 +39,9 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
         "message": message,
         "error": message,
     });
+    if has_status_url {
+        expected["status_url"] = status_url.into();
+    }
     assert_eq!(held.json(), expected);
     assert_eq!(api.envoy.delete("w1").await.id(), held.id(), "asking again joins it");
     assert_eq!(api.backend.lines(), [] as [&str; 0]);

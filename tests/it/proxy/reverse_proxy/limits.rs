@@ -5,8 +5,9 @@ use tokio::{io::AsyncWriteExt, process::Command, task::JoinSet};
 
 use super::{
     DELETE, RawBackend, ReverseProxyApi, http2::Http2, read_to_close, read_until, request,
+    status_url::status_request,
 };
-use crate::{poll::eventually, reverse_proxy::ReverseProxy};
+use crate::{metrics::until_waiting, poll::eventually, reverse_proxy::ReverseProxy};
 
 const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 250000\r\n\r\n";
 
@@ -46,6 +47,24 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
     assert_eq!(read_to_close(&mut stalled[0]).await, "");
     stream.write_all(b"second").await.unwrap();
     read_until(&mut client, "second").await;
+}
+
+#[tokio::test]
+async fn waiting_status_urls_take_no_room_from_requests_to_the_backend() {
+    let mut api = ReverseProxyApi::new().await;
+    let admin = api.server.admin().await;
+    let backend = RawBackend::start().await;
+    let proxy = proxy_with_few_files(&api, &backend).await;
+    let status = status_request(&proxy.send(DELETE, &[], "").await);
+
+    let mut waiters = Vec::new();
+    for _ in 0..10 {
+        waiters.push(proxy.open(&request(&format!("{status}?wait=50"))).await);
+    }
+    until_waiting(admin, 10).await;
+
+    let _client = proxy.open(&request("GET /events")).await;
+    backend.accept("GET /events").await;
 }
 
 #[tokio::test]

@@ -30,6 +30,7 @@ mod observing;
 mod response_ends;
 mod results;
 mod secrets;
+mod status_url;
 mod users;
 pub mod waiting;
 mod websockets;

@@ -16,6 +16,7 @@ use crate::{
     certificates::{Authority, ending_in},
     envoy::{Envoy, Front},
     metrics::{until_page, until_waiting},
+    poll::until_some,
     program::approvalctl,
     proxy::envoy::HELD,
     raw_http::{Answer, send},
@@ -244,6 +245,33 @@ async fn request_is_held_when_its_wait_is_over_or_the_deadline_is_near() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
+async fn waiter_asks_again_after_a_failover_unless_it_has_an_idempotency_key() {
+    for front in [Front::Envoy, Front::Builtin] {
+        let (api, admin) = gated_api().await;
+        let proxy = Envoy::or_builtin(front, api.server.address, api.backend.address).await;
+        let plain = in_background(proxy.address, DELETE);
+        until_waiting(admin, 1).await;
+        let first = api.alice.newest().await.id;
+        let keyed = send(proxy.address, "DELETE /workspaces/w2", &[("idempotency-key", "k1")], "");
+        let keyed = tokio::spawn(keyed);
+        until_waiting(admin, 2).await;
+
+        api.database.change_timeline().await;
+
+        assert_eq!(keyed.await.unwrap().outcome(), "403 refused", "{front:?}");
+        let second = until_some("it has asked again", async || {
+            Some(api.alice.newest().await).filter(|new| new.state() == ApprovalState::Pending)
+        });
+        api.alice.approve(&second.await.id).await;
+        assert_eq!(plain.await.unwrap().status, 200, "{front:?}");
+        assert_eq!(api.alice.state(&first).await, ApprovalState::Cancelled);
+        assert_eq!(api.backend.count(), 1);
+        assert_eq!(api.alice.listed().await.len(), 3);
+    }
+}
+
+#[tokio::test]
 async fn tool_call_does_not_wait_on_a_route_that_does() {
     let (api, admin) = gated_api().await;
     let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
@@ -264,5 +292,5 @@ async fn held_request_says_how_many_approvals_it_has() {
     assert!(!first.body.contains("of 2 approvals"), "{first:?}");
     api.alice.approve(&first.id()).await;
     let second = proxy.send("POST /tokens/w1", &[], "").await;
-    assert!(second.body.contains("an approval. It has 1 of 2 approvals. Repeat"), "{second:?}");
+    assert!(second.body.contains("an approval. It has 1 of 2 approvals. To"), "{second:?}");
 }

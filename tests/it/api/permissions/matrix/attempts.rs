@@ -96,16 +96,17 @@ pub(in crate::api::permissions) async fn attempt(
             let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
             workspaces.delete_workspace(request).await.map(|_| ok)
         }
-        "CheckHttpRequest" => {
-            let request = CheckHttpRequestRequest {
+        "GetHttpRequestStatus" => {
+            let request = proto::GetHttpRequestStatusRequest {
+                approval_id: actor.own_held.clone(),
                 backend: "api".to_owned(),
-                on_behalf_of: "kim".to_owned(),
-                http_method: "DELETE".to_owned(),
-                target: "/here".to_owned(),
-                body_extent: BodyExtent::Complete.into(),
+                on_behalf_of: "lee".to_owned(),
                 ..Default::default()
             };
-            actor.caller.check_http(request).await.map(|answer| match answer {
+            actor.caller.http_status(request).await.map(|_| ok)
+        }
+        "CheckHttpRequest" => {
+            actor.caller.check_http(deletion_by("kim")).await.map(|answer| match answer {
                 Answer::Reject(held)
                     if String::from_utf8_lossy(&held.body).contains("pending_approval") =>
                 {

@@ -34,7 +34,7 @@ use crate::{
 mod attempts;
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-pub(super) const CALLS: [&str; 27] = [
+pub(super) const CALLS: [&str; 28] = [
     "RequireApproval",
     "PrepareApproval",
     "Decide",
@@ -60,6 +60,7 @@ pub(super) const CALLS: [&str; 27] = [
     "GetTraffic",
     "ListObservedBackends",
     "CheckHttpRequest",
+    "GetHttpRequestStatus",
     "CheckToolCall",
     "Check",
 ];
@@ -130,6 +131,10 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
             ok_if(holds_in_the_namespace, "APPROVAL_NOT_FOUND")
         }
         "GetApproval of its own" => ok_if(holds, "APPROVAL_NOT_FOUND"),
+        "GetHttpRequestStatus" if role == "requester" => {
+            ok_if(holds_in_the_namespace, "APPROVAL_NOT_FOUND")
+        }
+        "GetHttpRequestStatus" => "ROLE_MISSING",
         "WithdrawApproval" | "ReportResult" if role == "requester" => "APPROVAL_NOT_FOUND",
         "WithdrawApproval of its own" | "ReportResult of its own" if role == "requester" => {
             ok_if(holds_in_the_namespace, "APPROVAL_NOT_FOUND")
@@ -154,6 +159,8 @@ pub(super) struct Actor {
     caller: Caller,
     own_pending: String,
     own_consumed: String,
+    /// Its request through a proxy, for the user `lee`.
+    own_held: String,
     pending: String,
     approved: String,
     denied: String,
@@ -203,6 +210,17 @@ fn operation(workspace: &str, name: &str) -> RequireApprovalRequest {
     }
 }
 
+fn deletion_by(user: &str) -> CheckHttpRequestRequest {
+    CheckHttpRequestRequest {
+        backend: "api".to_owned(),
+        on_behalf_of: user.to_owned(),
+        http_method: "DELETE".to_owned(),
+        target: "/here".to_owned(),
+        body_extent: BodyExtent::Complete.into(),
+        ..Default::default()
+    }
+}
+
 async fn asked(caller: &Caller, workspace: &str, name: &str) -> String {
     caller.require_pending(operation(workspace, name)).await.id
 }
@@ -219,6 +237,11 @@ impl Actor {
         alice.approve(&own_consumed).await;
         caller.require_approved(operation("here", "consumed")).await;
         let own_pending = asked(&caller, "here", "pending").await;
+        let Ok(Answer::Reject(held)) = caller.check_http(deletion_by("lee")).await else {
+            panic!()
+        };
+        let held: serde_json::Value = serde_json::from_slice(&held.body).unwrap();
+        let own_held = held["approval_id"].as_str().unwrap().to_owned();
         let pending = asked(&backend, "here", &format!("for {subject} to decide")).await;
         let approved = asked(&backend, "here", &format!("for {subject} to revoke")).await;
         alice.approve(&approved).await;
@@ -231,6 +254,7 @@ impl Actor {
             caller,
             own_pending,
             own_consumed,
+            own_held,
             pending,
             approved,
             denied,

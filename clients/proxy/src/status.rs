@@ -1,0 +1,218 @@
+//! The status URL of a held request: `GET /_approvals/NAMESPACE/ID?wait=SECONDS`.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::{
+    ext_authz::{MAX_STATUS_WAIT, RejectionKind, STATUS_HEADER},
+    names::Namespace,
+};
+use approval_client::proto::{
+    GetHttpRequestStatusResponse, get_http_request_status_response::Status,
+};
+use http::{
+    HeaderValue, Method, Response, StatusCode,
+    header::{CACHE_CONTROL, CONTENT_TYPE, HOST},
+    request::Parts,
+    uri::{Authority, PathAndQuery},
+};
+use http_body_util::{Either, Full};
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+use tonic::codegen::Bytes;
+use uuid::Uuid;
+
+use super::{
+    check::{INVALID_ANSWER, WAIT_RETRY_DELAY},
+    gateway::{Exchange, Gateway, Reply},
+    headers::FORWARDED_HOST,
+    record,
+    rejection::Rejection,
+};
+
+/// No request below this path reaches the backend.
+const RESERVED_PATH: &str = "/_approvals";
+
+/// The longest name in the DNS, with a port.
+const MAX_HOST_BYTES: usize = 260;
+
+/// The start of the status URLs for the sender of a request. Empty if its host is unusable.
+///
+/// A sign-in proxy can have another scheme and host. Anybody can forge its headers, but only the
+/// sender reads the result.
+pub(super) fn url_prefix(Parts { uri, headers, .. }: &Parts, has_tls: bool) -> String {
+    let first = |name: &str| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
+    let scheme =
+        if has_tls || first("x-forwarded-proto") == Some("https") { "https" } else { "http" };
+    let hosts =
+        [first(FORWARDED_HOST), uri.authority().map(Authority::as_str), first(HOST.as_str())];
+    let host = hosts.into_iter().flatten().find(|host| is_plain_host(host));
+    host.map(|host| format!("{scheme}://{host}{RESERVED_PATH}")).unwrap_or_default()
+}
+
+/// Readers paste the URL into a shell.
+fn is_plain_host(host: &str) -> bool {
+    (1..=MAX_HOST_BYTES).contains(&host.len())
+        && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-:[]".contains(&byte))
+}
+
+/// What a request for a status URL asks.
+#[derive(Clone)]
+pub(super) struct StatusQuery {
+    pub(super) namespace: Namespace,
+    pub(super) id: Uuid,
+    wait: Duration,
+}
+
+impl StatusQuery {
+    /// `None` if the path is not reserved.
+    pub(super) fn parse(method: &Method, target: &PathAndQuery) -> Option<Result<Self, Rejection>> {
+        let path = target.path().strip_prefix(RESERVED_PATH)?.strip_prefix('/')?;
+        Some(Self::parse_reserved(method, path, target.query().unwrap_or_default()))
+    }
+
+    fn parse_reserved(method: &Method, path: &str, query: &str) -> Result<Self, Rejection> {
+        if method != Method::GET && method != Method::HEAD {
+            let why = "a status URL supports only GET";
+            return Err(Rejection::refused(StatusCode::METHOD_NOT_ALLOWED, why));
+        }
+
+        let (namespace, id) = path.split_once('/').ok_or_else(Rejection::unknown_status_url)?;
+        let (Ok(namespace), Ok(id)) = (Namespace::parse(namespace), Uuid::try_parse(id)) else {
+            return Err(Rejection::unknown_status_url());
+        };
+
+        let seconds = query.split('&').find_map(|field| field.strip_prefix("wait="));
+        let seconds = seconds.map_or(Ok(0), str::parse).map_err(|_| {
+            let why = "wait must be a whole number of seconds, such as ?wait=50";
+            Rejection::invalid(StatusCode::BAD_REQUEST, why)
+        })?;
+        Ok(Self { namespace, id, wait: Duration::from_secs(seconds).min(MAX_STATUS_WAIT) })
+    }
+
+    fn response(
+        &self,
+        answer: GetHttpRequestStatusResponse,
+    ) -> Result<Response<Full<Bytes>>, Rejection> {
+        let label = match answer.status() {
+            Status::Pending => RejectionKind::Pending.label(),
+            Status::Approved => "approved",
+            Status::Used => "used",
+            Status::Denied => RejectionKind::Denied.label(),
+            Status::ChangeRequested => "change_requested",
+            Status::Closed => "closed",
+            Status::Unspecified => return Err(Rejection::unavailable(INVALID_ANSWER)),
+        };
+        let mut body = json!({
+            "approval_status": label,
+            "approval_id": self.id.to_string(),
+            "message": answer.explanation,
+        });
+        if !answer.reason.is_empty() {
+            body["reason"] = answer.reason.into();
+        }
+
+        let mut response = Response::new(Full::from(format!("{body}\n")));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        response.headers_mut().insert(STATUS_HEADER, HeaderValue::from_static(label));
+        Ok(response)
+    }
+}
+
+impl Gateway {
+    /// Answers a request for a status URL. It never reaches the backend.
+    pub(super) async fn serve_status(
+        self: &Arc<Self>,
+        mut exchange: Exchange,
+        query: Result<StatusQuery, Rejection>,
+    ) -> Reply {
+        let response = async {
+            let query = query?;
+            let status = self.unless_abandoned(&exchange, self.status(&exchange, &query)).await?;
+            Ok((query.id, query.response(status)?))
+        };
+        let mut reply = match response.await {
+            Ok((approval, response)) => {
+                exchange.request.body.discard();
+                exchange.record.outcome = record::STATUS.into();
+                exchange.record.status = Some(response.status());
+                exchange.record.approval = Some(approval);
+                response.map(Either::Right)
+            }
+            Err(rejection) => exchange.reject(rejection),
+        };
+        reply.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        reply
+    }
+
+    /// Asks until the request is no longer pending, or the wait is over.
+    async fn status(
+        self: &Arc<Self>,
+        Exchange { request, client, .. }: &Exchange,
+        query: &StatusQuery,
+    ) -> Result<GetHttpRequestStatusResponse, Rejection> {
+        let until = Instant::now() + query.wait;
+        // In its own task, so that a client's resets don't reach the shared connection at once.
+        let first = self.tasks.spawn({
+            let gateway = self.clone();
+            let query = query.clone();
+            let user = request.user.clone();
+            let busy = client.busy();
+            async move {
+                let _busy = busy;
+                gateway.checker.status(&query, &user, Duration::ZERO).await
+            }
+        });
+        let mut answer = first.await.map_err(|_| Rejection::unavailable("the check failed"))?;
+
+        let mut next_call = Instant::now();
+        loop {
+            let may_change = match &answer {
+                Ok(answer) => answer.status() == Status::Pending,
+                Err(rejection) => rejection.is(RejectionKind::Unavailable),
+            };
+            if !may_change || Instant::now() >= until {
+                return answer;
+            }
+            sleep_until(next_call.min(until)).await;
+            next_call = Instant::now() + WAIT_RETRY_DELAY;
+            let wait = until.saturating_duration_since(Instant::now());
+            answer = self.checker.status(query, &request.user, wait).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Request;
+
+    use super::*;
+
+    #[test]
+    fn url_has_the_origin_that_the_client_uses() {
+        let forwarded = [("x-forwarded-host", "shop.test, lb"), ("x-forwarded-proto", "https")];
+        for (headers, has_tls, expected) in [
+            (&[][..], false, "http://[::1]:8081/_approvals"),
+            (&[], true, "https://[::1]:8081/_approvals"),
+            (&forwarded, false, "https://shop.test/_approvals"),
+            (&[("x-forwarded-host", "a'$(id)")], false, "http://[::1]:8081/_approvals"),
+        ] {
+            let mut request = Request::get("/").header(HOST, "[::1]:8081");
+            for (name, value) in headers {
+                request = request.header(*name, *value);
+            }
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            assert_eq!(url_prefix(&head, has_tls), expected);
+        }
+    }
+
+    #[test]
+    fn wait_is_at_most_50_seconds() {
+        for (query, expected) in
+            [("", Some(0)), ("a=1&wait=7", Some(7)), ("wait=600", Some(50)), ("wait=-1", None)]
+        {
+            let target = format!("/_approvals/acme/{}?{query}", Uuid::max()).parse().unwrap();
+            let parsed = StatusQuery::parse(&Method::GET, &target).unwrap();
+            assert_eq!(parsed.ok().map(|query| query.wait.as_secs()), expected, "{query}");
+        }
+    }
+}
