@@ -1,4 +1,5 @@
-//! The calls to the authority: `CheckToolCall` for a line of the client, and `ReportResult`.
+//! The calls to the authority: `CheckToolCall` for a line of the client, `ReportResult` and
+//! `WithdrawApproval`.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
     proto::{
-        NAMESPACE_KEY, OperationResult, ReportResultRequest,
+        NAMESPACE_KEY, OperationResult, ReportResultRequest, WithdrawApprovalRequest,
         v1alpha::{CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
     },
 };
@@ -27,7 +28,8 @@ pub(super) struct Checker {
     backend: String,
 }
 
-pub(super) struct ConsumedApproval {
+#[derive(Clone)]
+pub(super) struct ApprovalName {
     pub(super) namespace: String,
     pub(super) id: Uuid,
 }
@@ -56,21 +58,23 @@ impl Report {
 /// The authority's decision about a line. Each `message` tells a model why its call did not run.
 pub(super) enum Checked {
     /// Forward the line now, once.
-    Pass(Option<ConsumedApproval>),
+    Pass(Option<ApprovalName>),
     Pending {
-        approval: Uuid,
+        approval: ApprovalName,
         message: String,
+        /// The status of the call if it becomes a task.
+        task_message: String,
     },
     /// A check that may consume would pass: through this approval, or else through a case or a
     /// budget.
-    Ready {
-        approval: Option<Uuid>,
-        message: String,
-    },
+    Ready { approval: Option<ApprovalName>, message: String },
+    /// A failover or a restore has ended the approval that the check named.
+    Lost { message: String },
+    /// No decision, because of an outage or an expired credential. A check that may consume may
+    /// have done so.
+    Unavailable { message: String },
     /// The call is refused, or the authority gave no valid response.
-    Refused {
-        message: String,
-    },
+    Refused { message: String },
 }
 
 impl Checked {
@@ -89,19 +93,21 @@ impl Checker {
     }
 
     /// Checks a line. Transient failures are retried for `wait` and a few seconds more.
+    ///
+    /// A check with the same `request_id` replays a consumed approval, so the client must never
+    /// choose it.
     pub(super) async fn check(
         &self,
         line: &Bytes,
         warning: Option<&Text>,
         consumes: Consumes,
+        request_id: Uuid,
         wait: Duration,
     ) -> Checked {
         let Ok(message) = str::from_utf8(line) else {
             return Checked::refused("the line is not UTF-8");
         };
 
-        // Never the call's own id: a client that repeated it would replay the approval.
-        let request_id = Uuid::new_v4();
         let request = |wait: Duration| CheckToolCallRequest {
             message: message.to_owned(),
             backend: self.backend.clone(),
@@ -117,8 +123,12 @@ impl Checker {
             .gate
             .call_service(wait, request, |channel, request| self.send(channel, request));
         match response.await {
+            // A call can also name an approval itself, and would name it again.
+            Ok(response) if response.may_ask_again && consumes.named().is_some() => {
+                Checked::Lost { message: response.explanation }
+            }
             Ok(response) => read(response),
-            Err(error) => self.refuse_after_error(error, consumes),
+            Err(error) => self.read_error(error, consumes),
         }
     }
 
@@ -139,28 +149,38 @@ impl Checker {
         ToolCallServiceClient::new(channel).check_tool_call(request).await
     }
 
-    /// Logs why the check failed, and refuses the tool call.
-    fn refuse_after_error(&self, error: Error, consumes: Consumes) -> Checked {
+    /// Logs why the check failed, and words that for the model.
+    fn read_error(&self, error: Error, consumes: Consumes) -> Checked {
         let server = &self.authority.server;
         log(format_args!("{server}: {}", Sentence(&error.to_string())));
 
-        match error {
-            Error::Unavailable(_) if consumes.may_consume() && consumes.named().is_some() => {
-                let id = consumes.named().unwrap_or_default();
-                Checked::refused(format_args!(
-                    "the approval authority at {server} cannot be reached, and may have \
-                     consumed approval {id}"
-                ))
+        let unreachable = format!("the approval authority at {server} cannot be reached");
+        let why = match (error, consumes) {
+            (Error::Unavailable(_), Consumes::Only(id)) => {
+                format!("{unreachable}, and may have consumed approval {id}")
             }
-            Error::Unavailable(_) => Checked::refused(format_args!(
-                "the approval authority at {server} cannot be reached"
-            )),
-            error => Checked::refused(error),
-        }
+            (Error::Unavailable(_), _) => unreachable,
+            (error @ Error::Unauthenticated(_), _) => error.to_string(),
+            (error, _) => return Checked::refused(error),
+        };
+        Checked::Unavailable { message: not_executed(why) }
+    }
+
+    /// Withdraws the request of a cancelled task. A failure is logged.
+    pub(super) async fn withdraw(&self, approval: &ApprovalName) -> Result<(), Error> {
+        let id = approval.id;
+        let request = WithdrawApprovalRequest {
+            namespace: approval.namespace.clone(),
+            approval_id: id.to_string(),
+            reason: "the MCP client cancelled its task".to_owned(),
+        };
+        self.authority.gate.withdraw_approval(request).await.map(drop).inspect_err(|error| {
+            log(format_args!("cannot withdraw {id}: {}", Sentence(&error.to_string())));
+        })
     }
 
     /// Reports the result of an approved call. A failure is only logged.
-    pub(super) async fn report(&self, approval: ConsumedApproval, report: Report) {
+    pub(super) async fn report(&self, approval: ApprovalName, report: Report) {
         let request = ReportResultRequest {
             namespace: approval.namespace,
             approval_id: approval.id.to_string(),
@@ -177,13 +197,15 @@ impl Checker {
 /// An outcome that this version does not know refuses the line.
 fn read(response: CheckToolCallResponse) -> Checked {
     let outcome = response.outcome();
-    let CheckToolCallResponse { approval_id, namespace, explanation: message, .. } = response;
+    let CheckToolCallResponse {
+        approval_id, namespace, explanation: message, task_message, ..
+    } = response;
     let approval = (!approval_id.is_empty()).then(|| Uuid::try_parse(&approval_id)).transpose();
-    match (outcome, approval) {
-        (ToolCallOutcome::Allowed, Ok(id)) => {
-            Checked::Pass(id.map(|id| ConsumedApproval { namespace, id }))
+    match (outcome, approval.map(|id| id.map(|id| ApprovalName { namespace, id }))) {
+        (ToolCallOutcome::Allowed, Ok(approval)) => Checked::Pass(approval),
+        (ToolCallOutcome::Pending, Ok(Some(approval))) => {
+            Checked::Pending { approval, message, task_message }
         }
-        (ToolCallOutcome::Pending, Ok(Some(approval))) => Checked::Pending { approval, message },
         (ToolCallOutcome::Ready, Ok(approval)) => Checked::Ready { approval, message },
         (ToolCallOutcome::Denied | ToolCallOutcome::Refused, _) => Checked::Refused { message },
         (ToolCallOutcome::Unspecified | ToolCallOutcome::Pending, _) | (_, Err(_)) => {

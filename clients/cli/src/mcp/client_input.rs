@@ -12,6 +12,7 @@ use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 use super::{
     backlog::MAX_LINE_BYTES,
     check::not_executed,
+    held_tasks::{self, Fingerprint, TaskRequest},
     log,
     session::{Session, ToServer},
 };
@@ -79,13 +80,21 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
             let why = "the id is already used by an open tool call";
             Envelope::default().refuse(session, to_server, why);
         }
-        Ok(StdioMessage::ToolCall { id, name, arguments }) => {
+        Ok(StdioMessage::ToolCall { id, name, arguments, others }) => {
             let room = match session.backlog.reserve_checked(&line) {
                 Ok(room) => room,
                 Err(why) => return session.fail_call(&id, &not_executed(why)),
             };
             let warning = session.warning(&name, arguments);
-            session.start_call(id, room.fill(line), warning, to_server.clone());
+            let fingerprint =
+                envelope.supports_tasks.then(|| Fingerprint::of(&name, arguments, &others));
+            session.start_call(id, room.fill(line), warning, fingerprint, to_server.clone());
+        }
+        Ok(StdioMessage::Answer | StdioMessage::Other)
+            if !envelope.id.is_null()
+                && let Some(request) = &envelope.task_request =>
+        {
+            session.answer_task_request(envelope.id.clone(), request, envelope.supports_tasks);
         }
         Ok(StdioMessage::Answer) => {
             let line = match session.backlog.reserve_checked(&line) {
@@ -106,6 +115,9 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
         Ok(StdioMessage::Other) => {
             if let Some(id) = &envelope.cancels {
                 session.cancel(id);
+            }
+            if envelope.is_discovery {
+                session.interceptor.expect_discovery(&envelope.id);
             }
             match session.backlog.reserve_unchecked(&line) {
                 // If the server is gone, this process is about to exit.
@@ -132,6 +144,12 @@ struct Envelope {
     cancels: Option<Value>,
     /// The id of the task whose result the line asks for.
     result_of: Option<String>,
+    /// Set if the line is about a task of the wrapper.
+    task_request: Option<TaskRequest>,
+    /// Whether the line declares the extension for tasks.
+    supports_tasks: bool,
+    /// Whether the line asks for the server's capabilities.
+    is_discovery: bool,
 }
 
 impl Envelope {
@@ -140,17 +158,24 @@ impl Envelope {
         let message = message.and_then(json::members).unwrap_or_default();
         let id = message.get("id").and_then(|id| Self::parse_id(id));
         let method = message.get("method").and_then(|method| json::text(method));
-        let param = |of_method: &str, name: &str| {
-            if method.as_deref() != Some(of_method) {
-                return None;
-            }
-            json::members(message.get("params").copied()?)?.remove(name)
-        };
-        let cancels = param("notifications/cancelled", "requestId").and_then(Self::parse_id);
-        let result_of = param("tasks/result", "taskId").and_then(json::text);
+        let params = message.get("params").and_then(|params| json::members(params));
+        let params = params.unwrap_or_default();
+        let task_id = params.get("taskId").and_then(|id| json::text(id));
         let has_outcome = message.contains_key("result") || message.contains_key("error");
         let is_response = id.is_some() && method.is_none() && has_outcome;
-        Self { id: id.unwrap_or_default(), is_response, cancels, result_of }
+
+        let mut envelope = Self { id: id.unwrap_or_default(), is_response, ..Self::default() };
+        envelope.supports_tasks =
+            params.get("_meta").is_some_and(|meta| held_tasks::is_declared(meta));
+        match method.as_deref().unwrap_or_default() {
+            "notifications/cancelled" => {
+                envelope.cancels = params.get("requestId").and_then(|id| Self::parse_id(id));
+            }
+            "server/discover" => envelope.is_discovery = true,
+            "tasks/result" => envelope.result_of = task_id,
+            method => envelope.task_request = task_id.and_then(|id| TaskRequest::new(method, id)),
+        }
+        envelope
     }
 
     fn parse_id(raw: &RawValue) -> Option<Value> {
@@ -169,7 +194,7 @@ impl Envelope {
                 let _ = to_server.send(room.fill(line));
             }
         } else {
-            session.respond(&response);
+            session.respond(response);
         }
     }
 }

@@ -44,6 +44,9 @@ use crate::{
 mod backlog;
 mod check;
 mod client_input;
+mod held_tasks;
+mod intercept;
+mod permit;
 mod schemas;
 mod server_output;
 mod session;
@@ -73,7 +76,8 @@ pub(super) struct McpArgs {
     /// The policy's backend whose tools apply
     #[arg(long, value_name = "NAME")]
     backend: String,
-    /// How long a held call waits for a decision. The client's own timeout must be 15 s longer.
+    /// How long a held call waits for a decision, before it fails or becomes a task. The client's
+    /// own timeout must be 15 s longer.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "45s")]
     wait: Duration,
     /// The server's command and its arguments.
@@ -115,7 +119,12 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
     thread::Builder::new().spawn(move || {
         let output = BufReader::new(File::from(output));
         // An error means that the client is gone, so there is nobody to report it to.
-        let _ = server_output::copy(output, || io::stdout().lock(), |seen| observer.observe(seen));
+        let _ = server_output::copy(
+            output,
+            || io::stdout().lock(),
+            &observer.interceptor,
+            |seen| observer.observe(seen),
+        );
         observer.close();
         drop(copying);
     })?;

@@ -1,6 +1,6 @@
 //! Copies the server's output to the client, and parses its responses as they pass.
 //!
-//! A result can hold a large file, so no line is ever held in memory.
+//! A result can hold a large file, so no long line is ever held in memory.
 
 use std::{
     collections::HashMap,
@@ -15,7 +15,12 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
-use super::{check::Report, schemas::Tool, tasks::TaskEvent};
+use super::{
+    check::Report,
+    intercept::{HeldLine, Interceptor},
+    schemas::Tool,
+    tasks::TaskEvent,
+};
 
 /// The fields of a result or an error that are read. All others are skipped as they pass.
 const KEPT_FIELDS: [&str; 7] =
@@ -232,25 +237,52 @@ impl<'de> Visitor<'de> for FieldsVisitor {
 pub(super) fn copy<W: Write>(
     mut server: impl BufRead,
     lock: impl Fn() -> W,
+    interceptor: &Interceptor,
     mut observe: impl FnMut(Response),
 ) -> io::Result<()> {
     while !server.fill_buf()?.is_empty() {
-        let mut client = lock();
-        let mut line = BufReader::new(CopiedLine { from: &mut server, to: &mut client });
-        let mut message = Message::default();
-        let parsed = serde_json::Deserializer::from_reader(&mut line).deserialize_map(&mut message);
-        message.is_complete = parsed.is_ok();
-        // The rest of a line that is not a response.
-        io::copy(&mut line, &mut io::sink())?;
-        drop(line);
-        if let Some(response) = message.response() {
+        let (mut client, response) = if interceptor.is_active() {
+            // The id can be at the end of the line.
+            let mut line = HeldLine::new();
+            let response = match copy_line(&mut server, &mut line.file)? {
+                Some(response) if interceptor.is_own(&response.id) => {
+                    interceptor.deliver(response, line.text()?);
+                    continue;
+                }
+                response => response,
+            };
+            if let Some(response) = &response {
+                interceptor.amend(&response.id, &mut line)?;
+            }
+            let mut client = lock();
+            line.copy_to(&mut client)?;
+            (client, response)
+        } else {
+            let mut client = lock();
+            let response = copy_line(&mut server, &mut client)?;
+            (client, response)
+        };
+
+        if let Some(response) = response {
             observe(response);
         }
-        server.skip_until(b'\n')?;
         client.write_all(b"\n")?;
         client.flush()?;
     }
     Ok(())
+}
+
+/// Copies one line without its line feed, and returns it if it is a response.
+fn copy_line(server: &mut impl BufRead, to: &mut impl Write) -> io::Result<Option<Response>> {
+    let mut line = BufReader::new(CopiedLine { from: &mut *server, to });
+    let mut message = Message::default();
+    let parsed = serde_json::Deserializer::from_reader(&mut line).deserialize_map(&mut message);
+    message.is_complete = parsed.is_ok();
+    // The rest of a line that is not a response.
+    io::copy(&mut line, &mut io::sink())?;
+    drop(line);
+    server.skip_until(b'\n')?;
+    Ok(message.response())
 }
 
 /// Reads up to the next line feed, and writes out everything that it reads.
@@ -306,13 +338,26 @@ mod tests {
         ];
         let output: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
 
-        let mut client = tempfile::tempfile().unwrap();
-        let mut results = Vec::new();
-        copy(output.as_bytes(), || &client, |seen| results.push(seen.report.result)).unwrap();
+        for holds_lines in [false, true] {
+            let interceptor = Interceptor::new();
+            if holds_lines {
+                interceptor.expect_response();
+            }
 
-        assert_eq!(results, lines.iter().filter_map(|(_, result)| *result).collect::<Vec<_>>());
-        client.rewind().unwrap();
-        assert!(io::read_to_string(client).unwrap() == output);
+            let mut client = tempfile::tempfile().unwrap();
+            let mut results = Vec::new();
+            copy(
+                output.as_bytes(),
+                || &client,
+                &interceptor,
+                |seen| results.push(seen.report.result),
+            )
+            .unwrap();
+
+            assert_eq!(results, lines.iter().filter_map(|(_, result)| *result).collect::<Vec<_>>());
+            client.rewind().unwrap();
+            assert!(io::read_to_string(client).unwrap() == output);
+        }
     }
 }
 
@@ -324,7 +369,7 @@ mod fuzz_tests {
     use approval_fuzz::{few_mutations, mutate, run};
     use proptest::{prelude::*, sample::select};
 
-    use super::{TaskEvent, copy};
+    use super::{Interceptor, TaskEvent, copy};
 
     /// The results of a task's tool, and whether they are a success.
     const RESULTS: &[(&str, bool)] = &[
@@ -351,7 +396,13 @@ mod fuzz_tests {
 
             let mut client = tempfile::tempfile().unwrap();
             let mut events: Vec<TaskEvent> = Vec::new();
-            copy(output.as_slice(), || &client, |seen| events.extend(seen.task)).unwrap();
+            copy(
+                output.as_slice(),
+                || &client,
+                &Interceptor::new(),
+                |seen| events.extend(seen.task),
+            )
+            .unwrap();
 
             let mut copied = Vec::new();
             client.rewind().unwrap();

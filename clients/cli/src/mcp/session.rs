@@ -1,8 +1,8 @@
-//! The lifecycle of a tool call: check, hold, wait for its turn, forward and report.
+//! The lifecycle of a tool call: check, get a permit, forward and report.
 
 use std::{
     collections::HashMap,
-    io::{self, Write},
+    io::{self, BufWriter, Write},
     sync::Arc,
     time::Duration,
 };
@@ -10,10 +10,11 @@ use std::{
 use approval_api::{ext_authz::tool_error, names::Text};
 use approval_core::approval::gate::Consumes;
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
     sync::{self, mpsc, oneshot},
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::sleep,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::codegen::Bytes;
@@ -21,23 +22,22 @@ use uuid::Uuid;
 
 use super::{
     backlog::Backlog,
-    check::{Checked, Checker, ConsumedApproval, Report},
+    check::{Checked, Checker, Report},
+    held_tasks::{Fingerprint, HeldTasks},
+    intercept::Interceptor,
+    permit::{Call, NoPermit, Permit},
     schemas::Schemas,
     server_output::{Response, UNFINISHED},
     tasks::{TaskEvent, Tasks},
 };
 
-/// The longest wait of one check. A longer wait takes several checks.
-const MAX_CHECK_WAIT: Duration = Duration::from_secs(30);
-
-/// The shortest time between two waiting checks. A server that shuts down answers them at once.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long after the end of its wait an approved call may still get its turn.
-const TURN_GRACE: Duration = Duration::from_secs(5);
-
 /// How long a cancelled call keeps its turn. Servers send no response to it, but often finish it.
-const CANCEL_GRACE: Duration = Duration::from_secs(2);
+pub(super) const CANCEL_GRACE: Duration = Duration::from_secs(2);
+
+// The evidence for the result of an approved call that has no response.
+pub(super) const NEVER_SENT: &str = "the call was cancelled before it reached the server";
+pub(super) const CANCELLED_WHILE_RUNNING: &str = "the client cancelled the running call";
+pub(super) const SERVER_EXITED: &str = "the server exited without a response";
 
 /// Lines for the server, without their line feeds. [`Backlog`] limits the queue.
 pub(super) type ToServer = mpsc::UnboundedSender<Bytes>;
@@ -45,18 +45,21 @@ pub(super) type ToServer = mpsc::UnboundedSender<Bytes>;
 /// The connection between one client and one server.
 pub(super) struct Session {
     pub(super) backlog: Backlog,
-    checker: Checker,
+    pub(super) checker: Checker,
+    pub(super) held_tasks: HeldTasks,
+    pub(super) interceptor: Interceptor,
     /// How long a held call waits for a decision.
     wait: Duration,
     state: Mutex<State>,
     /// Held from the consumption of an approval to the call's response. The client sent these calls
     /// at different times, and servers lose writes if they arrive together.
-    turn: sync::Mutex<()>,
+    pub(super) turn: sync::Mutex<()>,
     /// Cancelled when either side goes away. It aborts all waits.
-    closed: CancellationToken,
+    pub(super) closed: CancellationToken,
     /// Cancelled when no more responses can arrive.
-    server_gone: CancellationToken,
-    tasks: TaskTracker,
+    pub(super) server_gone: CancellationToken,
+    /// The calls, responses and reports that must finish before the exit.
+    pub(super) jobs: TaskTracker,
 }
 
 #[derive(Default)]
@@ -82,23 +85,8 @@ enum Execution {
     Task(oneshot::Receiver<Report>),
 }
 
-struct Call {
-    id: Value,
-    line: Bytes,
-    warning: Option<Text>,
-    /// When it stops waiting for a decision.
-    deadline: Instant,
-    cancelled: CancellationToken,
-}
-
-/// Permission to forward a call.
-struct Permit<'a> {
-    approval: Option<ConsumedApproval>,
-    turn: Option<sync::MutexGuard<'a, ()>>,
-}
-
 /// The key of a request's id. JavaScript answers the id `1.0` with `1`.
-fn key(id: &Value) -> String {
+pub(super) fn key(id: &Value) -> String {
     match id.as_f64() {
         Some(number) if id.is_f64() => number.to_string(),
         _ => id.to_string(),
@@ -110,12 +98,14 @@ impl Session {
         Self {
             backlog: Backlog::new(),
             checker,
+            held_tasks: HeldTasks::default(),
+            interceptor: Interceptor::new(),
             wait,
             state: Mutex::default(),
             turn: sync::Mutex::default(),
             closed: CancellationToken::new(),
             server_gone: CancellationToken::new(),
-            tasks: TaskTracker::new(),
+            jobs: TaskTracker::new(),
         }
     }
 
@@ -137,8 +127,8 @@ impl Session {
     /// Waits for the last responses and reports, after the server has exited.
     pub(super) async fn finish(&self) {
         self.server_gone.cancel();
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.jobs.close();
+        self.jobs.wait().await;
     }
 
     /// The warning for approvers about a call's arguments.
@@ -170,61 +160,105 @@ impl Session {
     }
 
     /// Sends our own response to the client.
-    pub(super) fn respond(&self, response: &Value) {
-        let line = format!("{response}\n");
+    pub(super) fn respond(&self, response: impl Serialize + Send + 'static) {
         // It blocks while a line of the server is copied. An error means that the client is gone.
-        self.tasks.spawn_blocking(move || drop(io::stdout().write_all(line.as_bytes())));
+        self.jobs.spawn_blocking(move || -> io::Result<()> {
+            let mut client = BufWriter::new(io::stdout().lock());
+            serde_json::to_writer(&mut client, &response)?;
+            client.write_all(b"\n")?;
+            client.flush()
+        });
+    }
+
+    /// Answers a request of the client with a result.
+    pub(super) fn respond_with(&self, id: Value, result: impl Serialize + Send + 'static) {
+        #[derive(Serialize)]
+        struct Success<T> {
+            jsonrpc: &'static str,
+            id: Value,
+            result: T,
+        }
+        self.respond(Success { jsonrpc: "2.0", id, result });
+    }
+
+    /// Answers a request of the client with a JSON-RPC error.
+    pub(super) fn respond_with_error(&self, id: Value, error: Value) {
+        self.respond(json!({ "jsonrpc": "2.0", "id": id, "error": error }));
     }
 
     /// Answers a tool call that was not forwarded, with a message for the model.
     pub(super) fn fail_call(&self, id: &Value, message: &str) {
-        self.respond(&json!({ "jsonrpc": "2.0", "id": id, "result": tool_error(message) }));
+        self.respond_with(id.clone(), tool_error(message));
     }
 
     /// Asks whether the client may answer a question of the server. The error says why not.
     pub(super) async fn check_answer(&self, line: Bytes) -> Result<(), String> {
-        match self.checker.check(&line, None, Consumes::Nothing, Duration::ZERO).await {
+        let check =
+            self.checker.check(&line, None, Consumes::Nothing, Uuid::new_v4(), Duration::ZERO);
+        match check.await {
             Checked::Pass(_) => Ok(()),
             Checked::Pending { message, .. }
             | Checked::Ready { message, .. }
+            | Checked::Lost { message }
+            | Checked::Unavailable { message }
             | Checked::Refused { message } => Err(message),
         }
     }
 
-    /// Handles a tool call in a separate task.
+    /// Handles a tool call in the background. It has a fingerprint if its client supports tasks.
     pub(super) fn start_call(
         self: &Arc<Self>,
         id: Value,
         line: Bytes,
         warning: Option<Text>,
+        fingerprint: Option<Fingerprint>,
         to_server: ToServer,
     ) {
-        let cancelled = CancellationToken::new();
+        // If that task is already running, a check would open another request.
+        if let Some(task) = fingerprint.as_ref().and_then(|same| self.held_tasks.find(same, None)) {
+            return self.respond_with(id, task.handle());
+        }
+
+        let call = Call::new(id, line, warning, self.wait);
         let (decided, newest_call) = oneshot::channel();
         let mut state = self.state.lock();
-        state.calls.insert(key(&id), OpenCall { cancelled: cancelled.clone(), result: None });
+        state
+            .calls
+            .insert(key(&call.id), OpenCall { cancelled: call.cancelled.clone(), result: None });
         let previous_call = state.newest_call.replace(newest_call);
-        let call = Call { id, line, warning, deadline: Instant::now() + self.wait, cancelled };
         let session = self.clone();
-        self.tasks.spawn(async move {
+        self.jobs.spawn(async move {
             let checked = session.check(&call, Consumes::Nothing, Duration::ZERO).await;
             // Calls are checked concurrently, but ungated ones keep their order.
             if let Some(previous_call) = previous_call {
                 let _ = previous_call.await;
             }
             drop(decided);
-            session.serve(&call, checked, to_server).await;
+            session.serve(call, checked, fingerprint, to_server).await;
         });
     }
 
-    async fn check(&self, call: &Call, consumes: Consumes, wait: Duration) -> Checked {
-        self.checker.check(&call.line, call.warning.as_ref(), consumes, wait).await
-    }
+    async fn serve(
+        self: &Arc<Self>,
+        mut call: Call,
+        checked: Checked,
+        fingerprint: Option<Fingerprint>,
+        to_server: ToServer,
+    ) {
+        // Calls can differ in what no approval covers, such as the model's reason.
+        if let Checked::Pending { approval, .. } | Checked::Ready { approval: Some(approval), .. } =
+            &checked
+            && let Some(fingerprint) = &fingerprint
+            && !call.cancelled.is_cancelled()
+            && let Some(task) = self.held_tasks.find(fingerprint, Some(approval))
+        {
+            self.state.lock().calls.remove(&key(&call.id));
+            return self.respond_with(call.id, task.handle());
+        }
 
-    async fn serve(&self, call: &Call, checked: Checked, to_server: ToServer) {
-        match self.permit(call, checked).await {
+        match self.permit(&mut call, checked).await {
             Ok(Permit { approval: Some(approval), turn }) => {
-                let execution = self.execute(call, to_server).await;
+                let execution = self.execute(&call, to_server).await;
                 // A task can run for hours, and its client may never ask for the result.
                 drop(turn);
                 let report = match execution {
@@ -242,70 +276,17 @@ impl Session {
                 match permit {
                     // A cancelled request gets no response.
                     _ if call.cancelled.is_cancelled() => {}
-                    Ok(_) => drop(to_server.send(call.line.clone())),
-                    Err(message) => self.fail_call(&call.id, &message),
+                    Ok(_) => drop(to_server.send(call.line)),
+                    Err(NoPermit::Refused(message)) => self.fail_call(&call.id, &message),
+                    Err(NoPermit::NotYet(message)) => {
+                        let id = call.id.clone();
+                        match fingerprint.and_then(|own| self.keep_as_task(call, own, &to_server)) {
+                            Some(task) => self.respond_with(id, task.handle()),
+                            None => self.fail_call(&id, &message),
+                        }
+                    }
                 }
             }
-        }
-    }
-
-    /// Continues from a call's first check until it may pass. The error is the message for the
-    /// model.
-    async fn permit(&self, call: &Call, mut checked: Checked) -> Result<Permit<'_>, String> {
-        let mut turn = None;
-        loop {
-            checked = match checked {
-                Checked::Pass(approval) => return Ok(Permit { approval, turn }),
-                Checked::Refused { message } => return Err(message),
-                Checked::Pending { message, .. } if Instant::now() >= call.deadline => {
-                    return Err(message);
-                }
-                Checked::Pending { approval, message } => {
-                    turn = None;
-                    self.unless_abandoned(call, self.follow(call, approval)).await.ok_or(message)?
-                }
-                Checked::Ready { message, .. } if call.cancelled.is_cancelled() => {
-                    return Err(message);
-                }
-                // Nobody was asked, so the call was not delayed and needs no turn.
-                Checked::Ready { approval: None, .. } => {
-                    self.check(call, Consumes::Any, Duration::ZERO).await
-                }
-                Checked::Ready { approval: Some(approval), message } => {
-                    let next = timeout_at(call.deadline + TURN_GRACE, self.turn.lock());
-                    let next = self.unless_abandoned(call, next).await.ok_or(message)?;
-                    turn = Some(next.map_err(|_| {
-                        format!(
-                            "Approval {approval} was granted, but another approved call is \
-                             still running. This attempt was not executed. Call again with the \
-                             same arguments."
-                        )
-                    })?);
-                    // Never abandoned halfway, so that each consumed approval gets a result.
-                    self.check(call, Consumes::Only(approval), Duration::ZERO).await
-                }
-            };
-        }
-    }
-
-    /// Waits a while for the decision about an approval, and consumes nothing.
-    async fn follow(&self, call: &Call, approval: Uuid) -> Checked {
-        let started = Instant::now();
-        let wait = call.deadline.saturating_duration_since(started).min(MAX_CHECK_WAIT);
-        let checked = self.check(call, Consumes::PollOnly(approval), wait).await;
-        if let Checked::Pending { .. } = checked {
-            sleep_until(call.deadline.min(started + MIN_CHECK_INTERVAL)).await;
-        }
-        checked
-    }
-
-    /// Runs `work`. Returns `None` as soon as the client cancels the call or the session closes.
-    async fn unless_abandoned<T>(&self, call: &Call, work: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            () = call.cancelled.cancelled() => None,
-            () = self.closed.cancelled() => None,
-            done = work => Some(done),
         }
     }
 
@@ -329,13 +310,11 @@ impl Session {
             tokio::select! {
                 biased;
                 Ok(execution) = result => return execution,
-                () = self.server_gone.cancelled() => {
-                    Report::unknown("the server exited without a response")
-                }
-                () = cancelled => Report::unknown("the client cancelled the running call"),
+                () = self.server_gone.cancelled() => Report::unknown(SERVER_EXITED),
+                () = cancelled => Report::unknown(CANCELLED_WHILE_RUNNING),
             }
         } else {
-            Report::failed("the call was cancelled before it reached the server")
+            Report::failed(NEVER_SENT)
         };
 
         self.state.lock().calls.remove(&key(&call.id));

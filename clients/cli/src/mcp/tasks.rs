@@ -1,6 +1,5 @@
-//! Approved calls that continue as tasks (MCP 2025-11-25, and SEP-2663 since 2026-07-28).
-//!
-//! The wrapper never asks for a task's result. It only sees what the server tells the client.
+//! Approved calls that continue as tasks of the server (MCP 2025-11-25, and SEP-2663 since
+//! 2026-07-28). The client polls these itself, so the wrapper only sees what the server tells it.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,7 @@
 //! The lines that an MCP client writes to a server's standard input.
 
+use std::collections::BTreeMap;
+
 use approval_api::json;
 use serde_json::{Value, value::RawValue};
 
@@ -15,7 +17,13 @@ pub struct InvalidLine(String);
 #[derive(Debug)]
 pub enum StdioMessage<'a> {
     /// The policy's tools decide.
-    ToolCall { id: Value, name: String, arguments: Option<&'a RawValue> },
+    ToolCall {
+        id: Value,
+        name: String,
+        arguments: Option<&'a RawValue>,
+        /// The other parameters that an approval covers, in compact form.
+        others: BTreeMap<String, String>,
+    },
     /// An answer to the server's question, or an unknown method. Either could determine what a
     /// tool does, so it is allowed only if the policy gates no tool.
     Answer,
@@ -32,8 +40,8 @@ impl<'a> StdioMessage<'a> {
     pub fn classify(line: &'a [u8]) -> Result<Self, InvalidLine> {
         let message = one_message(line).map_err(InvalidLine)?;
         match McpMessage::parse(Some(message)).map_err(InvalidLine)? {
-            McpMessage::ToolCall(ToolCall { client, name, arguments, .. }) => {
-                Ok(Self::ToolCall { id: client.id, name, arguments })
+            McpMessage::ToolCall(ToolCall { client, name, arguments, others, .. }) => {
+                Ok(Self::ToolCall { id: client.id, name, arguments, others })
             }
             McpMessage::Response(Response::Alone | Response::InBatch) | McpMessage::Steering(_) => {
                 Ok(Self::Answer)

@@ -113,6 +113,21 @@ async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
 }
 
 #[tokio::test]
+async fn waiting_call_asks_again_after_a_failover() {
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&[]);
+    client.send(write(1, "a.txt")).await;
+    let first = tools.pending("a.txt").await.id;
+
+    tools.database.change_timeline().await;
+    tools.alice.until_state(&first, ApprovalState::Cancelled).await;
+    tools.alice.approve(&tools.pending("a.txt").await.id).await;
+
+    assert_eq!(client.receive().await, write(1, "a.txt"));
+    assert_eq!(tools.alice.listed().await.len(), 2);
+}
+
+#[tokio::test]
 async fn closed_stdin_ends_the_wait() {
     let tools = GatedTools::new().await;
     let mut client = tools.around_cat(&["--wait", "1h"]);
@@ -426,14 +441,8 @@ async fn lost_response_names_the_approval_that_it_may_have_consumed() {
     client.send(write(1, "a.txt")).await;
     let approval = tools.pending("a.txt").await;
 
-    // The consumption waits for this lock, so that only its response is held back.
-    let owner = tools.database.connect().await;
-    let block = "SELECT pg_advisory_lock(7);
-        CREATE FUNCTION wait_for_test() RETURNS trigger LANGUAGE plpgsql
-            AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NEW; END';
-        CREATE TRIGGER wait_for_test BEFORE UPDATE ON approval_authority.approvals
-            FOR EACH ROW WHEN (NEW.state = 'CONSUMED') EXECUTE FUNCTION wait_for_test()";
-    owner.batch_execute(block).await.unwrap();
+    // So that only the response of the consumption is held back.
+    let owner = tools.block_consumption().await;
 
     tools.alice.approve(&approval.id).await;
     tools.database.until_a_lock_is_waited_for().await;

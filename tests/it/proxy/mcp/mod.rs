@@ -21,8 +21,10 @@ use crate::{
 };
 
 mod both_paths;
+mod held_tasks;
 mod holding;
 mod reference_servers;
+mod task_clients;
 mod tasks;
 mod transport;
 
@@ -56,6 +58,18 @@ impl GatedTools {
     /// play the server: it sends a response, which passes and comes back.
     fn around_cat(&self, options: &[&str]) -> Peer {
         Peer::start(wrapper(&self.server.address.to_string(), &self.token, options, &["cat"]))
+    }
+
+    /// No consumption commits until the returned connection is dropped.
+    async fn block_consumption(&self) -> tokio_postgres::Client {
+        let owner = self.database.connect().await;
+        let block = "SELECT pg_advisory_lock(7);
+            CREATE FUNCTION wait_for_test() RETURNS trigger LANGUAGE plpgsql
+                AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NEW; END';
+            CREATE TRIGGER wait_for_test BEFORE UPDATE ON approval_authority.approvals
+                FOR EACH ROW WHEN (NEW.state = 'CONSUMED') EXECUTE FUNCTION wait_for_test()";
+        owner.batch_execute(block).await.unwrap();
+        owner
     }
 
     /// Waits for the pending request whose arguments contain these words.

@@ -1,6 +1,8 @@
 """A FastMCP server whose tools run as tasks. It logs each database that it drops.
 
-usage: python task_server.py LOG
+usage: python task_server.py LOG [--plain]
+
+With --plain, it knows nothing of tasks.
 """
 
 # The type checker's environment has no FastMCP.
@@ -12,11 +14,13 @@ from fastmcp import Context, FastMCP
 from fastmcp_tasks import TasksExtension
 from mcp_types import ElicitRequest, ElicitRequestFormParams, InputRequiredResult
 
+has_tasks = "--plain" not in sys.argv
 server = FastMCP("databases")
-server.add_extension(TasksExtension())
+if has_tasks:
+    server.add_extension(TasksExtension())
 
 
-@server.tool(task=True)
+@server.tool(task=has_tasks)
 async def drop_database(context: Context, name: str = "") -> str | InputRequiredResult:
     if not name and not context.input_responses:
         schema = {"type": "object", "properties": {"name": {"type": "string"}}}

@@ -1,4 +1,4 @@
-//! Tools that run as tasks.
+//! Tools that the server runs as tasks.
 
 use std::fs;
 
@@ -33,7 +33,7 @@ impl GatedTools {
 }
 
 /// A request of a client that supports tasks and questions, in MCP 2026-07-28.
-fn modern(method: &str, mut params: Value) -> Value {
+pub(super) fn modern(method: &str, mut params: Value) -> Value {
     params["_meta"] = json!({
         "io.modelcontextprotocol/protocolVersion": "2026-07-28",
         "io.modelcontextprotocol/clientInfo": { "name": "test", "version": "1" },

@@ -1,0 +1,178 @@
+//! Held calls that the wrapper keeps as tasks (`io.modelcontextprotocol/tasks`, MCP 2026-07-28).
+//!
+//! This module answers the client from memory. `run` checks and forwards the calls.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use approval_api::{digest::sha256_hex, json};
+use parking_lot::Mutex;
+use serde_json::{Value, json, value::RawValue};
+use tokio::time::timeout;
+use tonic::codegen::Bytes;
+
+pub(super) use self::messages::{advertise, is_declared};
+use self::{
+    messages::{EXTENSION, ServerCall},
+    task::{ID_PREFIX, Task},
+};
+use super::{
+    check::ApprovalName,
+    permit::{Call, Request},
+    session::{Session, ToServer},
+};
+
+mod messages;
+mod run;
+mod task;
+
+/// Finished tasks count too, because they keep their results.
+const MAX_TASKS: usize = 64;
+
+/// How long the response to a cancellation waits for the withdrawal. A call that the client sends
+/// next must not join the old request.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// JSON-RPC 2.0, section 5.1.
+const INVALID_PARAMS: i32 = -32602;
+
+/// MCP 2026-07-28.
+const MISSING_CLIENT_CAPABILITY: i32 = -32021;
+
+/// Equal for identical calls.
+#[derive(PartialEq)]
+pub(super) struct Fingerprint(String);
+
+impl Fingerprint {
+    pub(super) fn of(
+        tool: &str,
+        arguments: Option<&RawValue>,
+        others: &BTreeMap<String, String>,
+    ) -> Self {
+        Self(sha256_hex(json!([tool, arguments.map(json::compact), others]).to_string()))
+    }
+}
+
+/// A request of the client about one of our tasks.
+pub(super) struct TaskRequest {
+    method: Method,
+    task_id: String,
+}
+
+enum Method {
+    Get,
+    Update,
+    Cancel,
+}
+
+impl TaskRequest {
+    /// `None` for another method, or a task of the server.
+    pub(super) fn new(method: &str, task_id: String) -> Option<Self> {
+        let method = match method {
+            "tasks/get" => Method::Get,
+            "tasks/update" => Method::Update,
+            "tasks/cancel" => Method::Cancel,
+            _ => return None,
+        };
+        task_id.starts_with(ID_PREFIX).then_some(Self { method, task_id })
+    }
+}
+
+/// The tasks, by their id.
+#[derive(Default)]
+pub(super) struct HeldTasks(Mutex<HashMap<String, Arc<Task>>>);
+
+impl HeldTasks {
+    /// The open task of an identical call, or of a call that waits for the same approval.
+    pub(super) fn find(
+        &self,
+        fingerprint: &Fingerprint,
+        approval: Option<&ApprovalName>,
+    ) -> Option<Arc<Task>> {
+        let tasks = self.0.lock();
+        let mut open = tasks.values().filter(|task| task.is_open());
+        open.find(|task| {
+            task.fingerprint == *fingerprint
+                || approval.is_some_and(|approval| task.waits_for(approval))
+        })
+        .cloned()
+    }
+}
+
+impl Session {
+    /// The task for a call whose wait is over. `None` if it was never held, or there is no room.
+    pub(super) fn keep_as_task(
+        self: &Arc<Self>,
+        mut call: Call,
+        fingerprint: Fingerprint,
+        to_server: &ToServer,
+    ) -> Option<Arc<Task>> {
+        if matches!(call.request, Request::NotAsked) || self.closed.is_cancelled() {
+            return None;
+        }
+        if let Some(task) = self.held_tasks.find(&fingerprint, call.request.approval()) {
+            return Some(task);
+        }
+
+        let mut tasks = self.held_tasks.0.lock();
+        if tasks.len() >= MAX_TASKS {
+            return None;
+        }
+        let server_call = ServerCall::of(&call.line)?;
+        // The copy frees the line's room in the backlog, which other calls need.
+        call.line = Bytes::copy_from_slice(&call.line);
+        let task = Arc::new(Task::new(fingerprint, call.cancelled.clone()));
+        task.follow(&call);
+        tasks.insert(task.id.clone(), task.clone());
+
+        let session = self.clone();
+        let own = task.clone();
+        // The server's stdin must be able to close while the task exists.
+        let to_server = to_server.downgrade();
+        self.jobs.spawn(async move {
+            run::run(&session, &own, call, &server_call, &to_server).await;
+            session.held_tasks.0.lock().remove(&own.id);
+        });
+        Some(task)
+    }
+
+    pub(super) fn answer_task_request(
+        self: &Arc<Self>,
+        id: Value,
+        TaskRequest { method, task_id }: &TaskRequest,
+        supports_tasks: bool,
+    ) {
+        if !supports_tasks {
+            let error = json!({
+                "code": MISSING_CLIENT_CAPABILITY,
+                "message": format!("approvalctl: the request must declare {EXTENSION}"),
+                "data": { "requiredCapabilities": { "extensions": { EXTENSION: {} } } },
+            });
+            return self.respond_with_error(id, error);
+        }
+        let Some(task) = self.held_tasks.0.lock().get(task_id).cloned() else {
+            let message = "approvalctl: no such task. It has expired, or the wrapper was \
+                restarted. Check whether the call took effect before you repeat it.";
+            return self
+                .respond_with_error(id, json!({ "code": INVALID_PARAMS, "message": message }));
+        };
+
+        let acknowledgement = json!({ "resultType": "complete" });
+        match method {
+            Method::Get => self.respond_with(id, task.poll()),
+            // Our tasks ask no questions, and answers to unknown ones are ignored.
+            Method::Update => self.respond_with(id, acknowledgement),
+            Method::Cancel => {
+                task.cancelled.cancel();
+                let session = self.clone();
+                self.jobs.spawn(async move {
+                    let _ = timeout(WITHDRAWAL_TIMEOUT, task.until_no_longer_held()).await;
+                    session.respond_with(id, acknowledgement);
+                });
+            }
+        }
+    }
+}
