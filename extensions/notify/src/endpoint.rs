@@ -24,18 +24,12 @@ use approval_slack_api::WebApi;
 use reqwest::header::HeaderMap;
 
 use super::{
+    channels::{email::Mailer, ntfy::Topic, slack, slack_app::SlackApp, teams},
     delivery::{ReceiverUrl, SendError},
-    formats::{
-        email::Mailer,
-        message::Message,
-        ntfy::Topic,
-        slack,
-        slack_app::SlackApp,
-        teams,
-        webhook::{Webhook, parse_headers},
-    },
+    message::Message,
     recipient::Recipient,
     routing::RequestFilter,
+    webhook::{Webhook, parse_headers},
 };
 use crate::config::{EndpointKind, NotifyConfig};
 

@@ -13,7 +13,8 @@
 //! | `coverage` | reports the requests that no endpoint for people covers |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
 //! | `worker` | an endpoint's lease, and the scheduling of its messages |
-//! | `formats` | message content, and the kinds of receivers |
+//! | `message`, `channels` | what a message says, and the kinds of channels that people read |
+//! | `webhook` | sends every event to a program |
 //! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
 
 use std::{collections::HashMap, mem};
@@ -28,15 +29,17 @@ use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+mod channels;
 pub mod config;
 mod coverage;
 mod delays;
 mod delivery;
 mod endpoint;
-mod formats;
+mod message;
 mod recipient;
 mod routing;
 mod topics;
+mod webhook;
 mod worker;
 
 pub use coverage::COVERAGE_ENDPOINT;

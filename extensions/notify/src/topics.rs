@@ -13,9 +13,9 @@ use approval_service::extension::auth::CurrentPolicy;
 use serde::Deserialize;
 
 use super::{
+    channels::ntfy::Topic,
     delivery::ReceiverUrl,
     endpoint::{Channel, Endpoint, Receiver, read},
-    formats::ntfy::Topic,
     recipient::Recipient,
 };
 use crate::config::NotifyConfig;

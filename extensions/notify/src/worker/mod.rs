@@ -3,7 +3,6 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
 //! | `digest` | batches events into digests for people, or posts them through the Slack app |
 //! | `wake_ups` | wakes webhooks and chats when a log has new events |
 //! | `sections` | reads what a message says about each event |
@@ -48,12 +47,10 @@ mod blocking;
 mod corrections;
 mod digest;
 mod new_passkeys;
-mod schedule;
 mod sections;
 mod source;
 mod stop_queue;
-mod wake_ups;
-mod webhook_worker;
+pub(crate) mod wake_ups;
 
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
 pub(super) const MAX_READ_SIZE: u8 = 64;

@@ -17,7 +17,7 @@ use super::EndpointWorker;
 use crate::{
     delivery::{Backoff, SendError},
     endpoint::Receiver,
-    formats::message::Message,
+    message::Message,
 };
 
 const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -12,7 +12,7 @@ use approval_service::{extension::deliveries::LoggedEvent, proto::notices::Backg
 use approval_slack_api::ReviewTarget;
 
 use super::EndpointWorker;
-use crate::formats::message::{Message, Section};
+use crate::message::{Message, Section};
 
 /// An event, and the log entry that contains it.
 pub(super) type ApprovalEvent<'a> = (&'a Event, &'a LoggedEvent);

@@ -13,25 +13,25 @@ const WEBHOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// frequent reads would slow a busy gate.
 const CHAT_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) struct WakeUps<'a> {
+pub(crate) struct WakeUps<'a> {
     changed: &'a ChangedLogs,
     interval: Duration,
     not_before: Instant,
 }
 
 impl<'a> WakeUps<'a> {
-    pub(super) fn for_webhook(changed: &'a ChangedLogs) -> Self {
+    pub(crate) fn for_webhook(changed: &'a ChangedLogs) -> Self {
         Self { changed, interval: WEBHOOK_INTERVAL, not_before: Instant::now() }
     }
 
     /// `chats` share one rate, so that together they load the database like a single chat.
-    pub(super) fn for_chat(changed: &'a ChangedLogs, chats: u32) -> Self {
+    pub(crate) fn for_chat(changed: &'a ChangedLogs, chats: u32) -> Self {
         Self { changed, interval: CHAT_INTERVAL * chats.max(1), not_before: Instant::now() }
     }
 
     /// Returns when a wanted log has changed. The first change after a quiet time is not delayed.
     /// Cancelling this loses no change.
-    pub(super) async fn next(&mut self, is_wanted: impl Fn(&Namespace) -> bool) {
+    pub(crate) async fn next(&mut self, is_wanted: impl Fn(&Namespace) -> bool) {
         loop {
             sleep_until(self.not_before).await;
             self.changed.until_inserted().await;

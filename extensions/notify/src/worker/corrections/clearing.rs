@@ -4,7 +4,7 @@ use approval_core::{approval::stage::Stage, error::Error};
 use approval_service::extension::deliveries::EndpointLease;
 
 use super::{Activity, Next, Signals};
-use crate::{delivery::Backoff, formats::ntfy::Topic, worker::EndpointWorker};
+use crate::{channels::ntfy::Topic, delivery::Backoff, worker::EndpointWorker};
 
 impl EndpointWorker {
     pub(super) async fn clear_notifications(

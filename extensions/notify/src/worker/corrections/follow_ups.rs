@@ -12,7 +12,7 @@ use super::{Activity, Next, Signals};
 use crate::{
     delivery::Backoff,
     endpoint::Channel,
-    formats::message::{FollowUps, Message},
+    message::{FollowUps, Message},
     worker::{EndpointWorker, blocking, sections::ApprovalEvent},
 };
 

@@ -28,9 +28,9 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::follow_ups::Due;
 use super::EndpointWorker;
 use crate::{
+    channels::{ntfy::Topic, slack_app::SlackApp},
     delivery::Backoff,
     endpoint::Channel,
-    formats::{ntfy::Topic, slack_app::SlackApp},
 };
 
 mod clearing;

@@ -12,11 +12,9 @@ use approval_slack_api::ReviewTarget;
 
 use super::{Activity, Next, Signals};
 use crate::{
+    channels::slack_app::{Place, SlackApp},
     delivery::{Backoff, SendError},
-    formats::{
-        message::Message,
-        slack_app::{Place, SlackApp},
-    },
+    message::Message,
     worker::EndpointWorker,
 };
 

@@ -36,7 +36,7 @@ use crate::{
     Delays,
     delivery::Backoff,
     endpoint::Channel,
-    formats::message::{Message, Section, StopFindings},
+    message::{Message, Section, StopFindings},
 };
 
 mod allowance;

@@ -10,7 +10,7 @@ use approval_core::approval::people::{Actor, People};
 use tokio::time::Instant;
 
 use super::allowance::Allowance;
-use crate::formats::slack_app::Addressee;
+use crate::channels::slack_app::Addressee;
 
 /// The prefix of the principals that are Slack users.
 const SLACK_AUTHENTICATOR: &str = "slack";

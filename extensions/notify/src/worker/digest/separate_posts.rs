@@ -15,12 +15,10 @@ use super::{
     recipients::{Recipients, addressee},
 };
 use crate::{
+    channels::slack_app::{Addressee, Place, SlackApp},
     delivery::Backoff,
     endpoint::Channel,
-    formats::{
-        message::Message,
-        slack_app::{Addressee, Place, SlackApp},
-    },
+    message::Message,
     worker::{
         EndpointWorker, SKIPPED_AT_LIMIT, SKIPPED_UNREACHABLE, blocking,
         corrections::{Due, Signals},

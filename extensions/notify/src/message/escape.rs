@@ -14,7 +14,7 @@ const ELLIPSIS: char = '…';
 ///
 /// Domain names and addresses stay as they are. A format whose readers would turn them into links
 /// needs [`escape_plain_text`] too.
-pub(super) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<&str>>().join(" ").replace("=?", "[=]?");
     let mut escaped = String::with_capacity(line.len());
     for c in line.chars() {
@@ -26,7 +26,7 @@ pub(super) fn escape(text: &str) -> String {
 
 /// Defangs anything that mail clients and phones would turn into a link, as in `evil[.]example`,
 /// and truncates the result to `max_bytes` bytes.
-pub(super) fn escape_plain_text(text: &str, max_bytes: usize) -> String {
+pub(crate) fn escape_plain_text(text: &str, max_bytes: usize) -> String {
     escape_and_truncate(&defang(text, has_host), max_bytes, |_| None)
 }
 
@@ -45,7 +45,7 @@ fn defang(line: &str, is_link: fn(&str) -> bool) -> String {
 const MAX_LINES: usize = 12;
 
 /// Like [`escape`], but keeps line breaks and indentation.
-pub(super) fn escape_lines(text: &str) -> String {
+pub(crate) fn escape_lines(text: &str) -> String {
     let text = prose(text.trim());
     let mut lines: Vec<String> = text
         .lines()
@@ -79,7 +79,7 @@ fn has_host(word: &str) -> bool {
 }
 
 /// Escapes some characters of a string, and truncates the result to `max_bytes` bytes.
-pub(super) fn escape_and_truncate(
+pub(crate) fn escape_and_truncate(
     text: &str,
     max_bytes: usize,
     escape: impl Fn(char) -> Option<&'static str>,

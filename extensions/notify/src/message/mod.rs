@@ -14,11 +14,12 @@ use approval_service::{
 };
 use uuid::Uuid;
 
-pub(crate) use self::{follow_ups::FollowUps, section::Section};
-use super::escape::{escape, escape_lines};
+use self::escape::{escape, escape_lines};
+pub(crate) use self::{follow_ups::FollowUps, request_text::Section};
 
+pub(crate) mod escape;
 mod follow_ups;
-mod section;
+mod request_text;
 mod single_request;
 
 /// How many titles or namespaces one list in a message has.

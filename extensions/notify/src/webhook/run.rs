@@ -19,11 +19,13 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    EndpointWorker, MAX_READ_SIZE,
+    Webhook,
     schedule::{PROBE_INTERVAL, Pass, PassEnd, Schedule},
-    wake_ups::WakeUps,
 };
-use crate::{delivery::SendError, formats::webhook::Webhook};
+use crate::{
+    delivery::SendError,
+    worker::{EndpointWorker, MAX_READ_SIZE, wake_ups::WakeUps},
+};
 
 /// A pass starts no further request after this long, so that other namespaces get theirs.
 const MAX_PASS_DURATION: Duration = Duration::from_secs(1);
@@ -80,7 +82,7 @@ impl Progress {
 
 impl EndpointWorker {
     /// Sends the events of all logs. Returns when the lease is lost, or the server shuts down.
-    pub(super) async fn send_events(
+    pub(crate) async fn send_events(
         &self,
         lease: &EndpointLease,
         webhook: &Webhook,

@@ -7,11 +7,10 @@ use reqwest::StatusCode;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{
-    escape::escape_plain_text,
-    message::{Message, Style},
+use crate::{
+    delivery::{self, ReceiverUrl, SendError},
+    message::{Message, Style, escape::escape_plain_text},
 };
-use crate::delivery::{self, ReceiverUrl, SendError};
 
 /// Messages must be shorter than this. ntfy turns longer ones into an attachment, or rejects them.
 const MAX_MESSAGE_BYTES: usize = 4_096;

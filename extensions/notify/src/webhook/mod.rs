@@ -8,6 +8,9 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::delivery::{self, ReceiverUrl, SendError};
 
+mod run;
+mod schedule;
+
 const KEY_PREFIX: &str = "whsec_";
 
 /// The sizes of keys that the standard allows, in bytes.

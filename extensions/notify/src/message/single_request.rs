@@ -8,8 +8,7 @@ use approval_service::{
     urls::PublicUrl,
 };
 
-use super::{Message, Section, section::current_state};
-use crate::formats::escape::escape;
+use super::{Message, Section, escape::escape, request_text::current_state};
 
 impl Message {
     /// A request's own message in a channel. It is updated, so it may claim a state.

@@ -24,8 +24,10 @@ use approval_service::{
 };
 use jiff::SignedDuration;
 
-use super::{LabeledFields, Style, abridged, detail_lines};
-use crate::formats::escape::{escape, escape_lines};
+use super::{
+    LabeledFields, Style, abridged, detail_lines,
+    escape::{escape, escape_lines},
+};
 
 /// A request that escalates later than this was not decided by its first approvers.
 const UNDECIDED_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);

@@ -17,11 +17,10 @@ use lettre::{
 use prometheus::IntCounter;
 use tokio::time::timeout;
 
-use super::{
-    escape::escape_plain_text,
-    message::{Message, Section, Style},
+use crate::{
+    delivery::{SEND_TIMEOUT, SendError, parse_url},
+    message::{Message, Section, Style, escape::escape_plain_text},
 };
-use crate::delivery::{SEND_TIMEOUT, SendError, parse_url};
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
 /// slow server would get the message repeatedly.

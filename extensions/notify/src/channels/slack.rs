@@ -2,11 +2,10 @@
 
 use serde_json::json;
 
-use super::{
-    escape::escape_and_truncate,
-    message::{Message, Style},
+use crate::{
+    delivery::{self, ReceiverUrl, SendError},
+    message::{Message, Style, escape::escape_and_truncate},
 };
-use crate::delivery::{self, ReceiverUrl, SendError};
 
 /// The maximum number of characters in the text of a section.
 const MAX_SECTION_CHARS: usize = 3_000;

@@ -11,8 +11,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{message::Message, slack};
-use crate::delivery::SendError;
+use super::slack;
+use crate::{delivery::SendError, message::Message};
 
 /// The errors that another text could avoid.
 const CONTENT_ERRORS: [&str; 4] =

@@ -5,11 +5,10 @@
 
 use serde_json::{Value, json};
 
-use super::{
-    escape::escape_and_truncate,
-    message::{Message, Style},
+use crate::{
+    delivery::{self, ReceiverUrl, SendError},
+    message::{Message, Style, escape::escape_and_truncate},
 };
-use crate::delivery::{self, ReceiverUrl, SendError};
 
 /// Workflows have refused version 1.5.
 const CARD_VERSION: &str = "1.4";
