@@ -147,7 +147,7 @@ pub struct Shown {
 }
 
 /// Where a Slack message is.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MessageAddress {
     pub channel: String,
     /// Slack's `ts`.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The notifier's delays. They are a parameter so that tests need not wait for them.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Delays {
     /// How often the logs, or another server's lease, are polled. An event wakes webhooks and chats
     /// earlier.

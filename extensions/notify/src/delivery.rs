@@ -82,7 +82,10 @@ impl fmt::Display for SendError {
     }
 }
 
+impl std::error::Error for SendError {}
+
 /// The URL of a receiver. It is a secret: anyone who knows it can post to it.
+#[derive(Clone)]
 pub(super) struct ReceiverUrl {
     client: Client,
     pub(super) url: Url,
@@ -212,7 +215,7 @@ fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
 }
 
 /// The backoff across consecutive failures.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backoff {
     pub(super) failures: usize,
     /// The failures that the receiver has not put down to a rate limit or to our login.

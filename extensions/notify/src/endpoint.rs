@@ -20,13 +20,11 @@ use approval_service::{
     },
     proto,
 };
-use approval_slack_api::WebApi;
 use reqwest::header::HeaderMap;
 
 use super::{
-    channels::{email::Mailer, ntfy::Topic, slack, slack_app::SlackApp, teams},
+    channels::{Capabilities, Channel},
     delivery::{ReceiverUrl, SendError},
-    message::Message,
     recipient::Recipient,
     routing::RequestFilter,
     webhook::{Webhook, parse_headers},
@@ -55,16 +53,6 @@ pub(super) enum Receiver {
     Webhook(Webhook),
     /// People, who get digests.
     People(Channel),
-}
-
-/// A notification channel for people.
-#[derive(Debug)]
-pub(super) enum Channel {
-    Slack(ReceiverUrl),
-    SlackApp(SlackApp),
-    Teams(ReceiverUrl),
-    Ntfy(Topic),
-    Email(Mailer),
 }
 
 impl Endpoint {
@@ -214,13 +202,16 @@ impl Endpoint {
 
     /// Whether a stop affects the endpoint's workspaces. `stops` is from [`Self::stop_filter`].
     pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent, stops: &StopFilter) -> bool {
-        !self.sends_direct_messages()
+        !self.capabilities().is_direct
             && stops.matches(logged.entry.workspace_id(), self.covers(&logged.path))
     }
 
-    /// Whether the endpoint writes to each request's owner. Stops and passkeys have none.
-    pub(super) fn sends_direct_messages(&self) -> bool {
-        matches!(&self.receiver, Receiver::People(Channel::SlackApp(app)) if app.channel().is_none())
+    /// What its channel can do. A webhook can do none of it.
+    pub(super) fn capabilities(&self) -> Capabilities {
+        match &self.receiver {
+            Receiver::Webhook(_) => Capabilities::default(),
+            Receiver::People(channel) => channel.capabilities(),
+        }
     }
 
     /// Sends a test message. Direct messages need the `address` of a Slack member.
@@ -233,44 +224,7 @@ impl Endpoint {
                 let json = proto::line(&event).map_err(SendError::retryable)?;
                 webhook.send(&format!("test-{}", uuid::Uuid::new_v4()), &json).await
             }
-            Receiver::People(Channel::SlackApp(app)) => app.test(&self.name, address).await,
-            Receiver::People(channel) => channel.send(&Message::test(&self.name)).await,
-        }
-    }
-}
-
-impl Channel {
-    /// Whether it is a shared chat, which should also be notified when a request is decided.
-    pub(super) fn is_chat(&self) -> bool {
-        match self {
-            Self::Slack(_) | Self::Teams(_) => true,
-            Self::SlackApp(app) => app.channel().is_some(),
-            Self::Ntfy(_) | Self::Email(_) => false,
-        }
-    }
-
-    /// Whether the table `announcements` records its messages, so that they can be corrected.
-    pub(super) fn has_announcements(&self) -> bool {
-        !matches!(self, Self::Email(_))
-    }
-
-    /// Whether people would get the message without its follow-ups.
-    pub(super) fn omits_follow_ups(&self, message: &Message) -> bool {
-        match self {
-            Self::Slack(_) | Self::SlackApp(_) => slack::omits_follow_ups(message),
-            Self::Teams(_) => teams::omits_follow_ups(message),
-            // Their messages have none.
-            Self::Ntfy(_) | Self::Email(_) => false,
-        }
-    }
-
-    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
-        match self {
-            Self::Slack(channel) => slack::send(channel, message).await,
-            Self::SlackApp(app) => app.send(message).await,
-            Self::Teams(channel) => teams::send(channel, message).await,
-            Self::Ntfy(topic) => topic.send(message).await,
-            Self::Email(mailer) => mailer.send(message).await,
+            Receiver::People(channel) => channel.test(address).await,
         }
     }
 }
@@ -282,26 +236,10 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
     };
     let url = url.trim();
 
-    let receiver = match config.kind {
-        EndpointKind::Webhook => return webhook(config, url).map(Receiver::Webhook),
-        EndpointKind::SlackApp => return slack_app(config).map(Receiver::People),
-        EndpointKind::Slack => ReceiverUrl::parse(url).map(Channel::Slack),
-        EndpointKind::Teams => ReceiverUrl::parse(url).map(Channel::Teams),
-        EndpointKind::Ntfy => ReceiverUrl::parse(url).and_then(Topic::new).map(Channel::Ntfy),
-        EndpointKind::Email => {
-            let from = config.from.clone().context("needs from")?;
-            let to = config.to.clone();
-            Mailer::new(&config.name, url, from, to, config.allow_plaintext).map(Channel::Email)
-        }
-    };
-    receiver.map(Receiver::People).context("url_file")
-}
-
-fn slack_app(config: &NotifyConfig) -> Result<Channel> {
-    let token_file = config.token_file.as_deref().context("needs token_file")?;
-    let api_url = config.api_url.clone().unwrap_or_default();
-    let api = WebApi::new(&api_url, token_file).context("token_file")?;
-    Ok(Channel::SlackApp(SlackApp::new(api, config.channel.clone())))
+    if config.kind == EndpointKind::Webhook {
+        return webhook(config, url).map(Receiver::Webhook);
+    }
+    Channel::new(config, url).map(Receiver::People)
 }
 
 fn webhook(config: &NotifyConfig, url: &str) -> Result<Webhook> {
@@ -331,7 +269,7 @@ mod tests {
             "name = 'chat'\nkind = 'slack'\nurl_file = 'url'\nworkspaces = ['{workspace}']\n{events}"
         );
         let config: NotifyConfig = toml::from_str(&text).unwrap();
-        let channel = Channel::Slack(ReceiverUrl::parse("http://127.0.0.1:1").unwrap());
+        let channel = Channel::new(&config, "http://127.0.0.1:1").unwrap();
         Endpoint::with_receiver(&config, config.name.clone(), Receiver::People(channel), None)
     }
 

@@ -12,12 +12,13 @@
 //! | `routing` | the filters for actions and required groups, and their warnings |
 //! | `coverage` | reports the requests that no endpoint for people covers |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
-//! | `worker` | an endpoint's lease, and the scheduling of its messages |
+//! | `worker` | an endpoint's lease |
+//! | `people` | plans and sends the messages for people |
 //! | `message`, `channels` | what a message says, and the kinds of channels that people read |
 //! | `webhook` | sends every event to a program |
 //! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
 
-use std::{collections::HashMap, mem};
+use std::{collections::HashMap, mem, sync::Arc};
 
 use approval_api::names::OnBehalfOf;
 use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
@@ -36,6 +37,7 @@ mod delays;
 mod delivery;
 mod endpoint;
 mod message;
+mod people;
 mod recipient;
 mod routing;
 mod topics;
@@ -47,7 +49,7 @@ use coverage::CoverageCheck;
 pub use delays::Delays;
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
-use endpoint::{Channel, Receiver};
+use endpoint::Receiver;
 pub use routing::routing_warnings;
 pub use topics::EndpointGroup;
 use worker::{EndpointMetrics, EndpointWorker};
@@ -78,12 +80,8 @@ impl Notifier {
         has_passkeys: bool,
         draining: CancellationToken,
     ) -> Self {
-        let mut chats = 0;
-        for endpoint in groups.iter().flat_map(|group| &group.endpoints) {
-            if let Receiver::People(channel) = &endpoint.receiver {
-                chats += u32::from(channel.is_chat());
-            }
-        }
+        let endpoints = groups.iter().flat_map(|group| &group.endpoints);
+        let chats = endpoints.map(|endpoint| u32::from(endpoint.capabilities().is_chat)).sum();
 
         Self {
             groups,
@@ -140,7 +138,8 @@ impl Notifier {
             for endpoint in mem::take(&mut group.endpoints) {
                 running.entry(endpoint.name.clone()).or_insert_with(|| {
                     let stop = self.draining.child_token();
-                    let worker = self.worker(endpoint, team.subscribe(), start, stop.clone());
+                    let worker =
+                        Arc::new(self.worker(endpoint, team.subscribe(), start, stop.clone()));
                     workers
                         .push(async move { restart_on_panic("notifying", || worker.run()).await });
                     stop.drop_guard()
@@ -165,8 +164,8 @@ impl Notifier {
         start: Instant,
         draining: CancellationToken,
     ) -> EndpointWorker {
-        if let Receiver::People(Channel::SlackApp(app)) = &mut endpoint.receiver {
-            app.post_interval = self.delays.post_interval;
+        if let Receiver::People(channel) = &mut endpoint.receiver {
+            channel.set_post_interval(self.delays.post_interval);
         }
         EndpointWorker {
             metrics: EndpointMetrics::new(&endpoint),

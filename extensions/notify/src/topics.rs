@@ -13,9 +13,9 @@ use approval_service::extension::auth::CurrentPolicy;
 use serde::Deserialize;
 
 use super::{
-    channels::ntfy::Topic,
+    channels::Channel,
     delivery::ReceiverUrl,
-    endpoint::{Channel, Endpoint, Receiver, read},
+    endpoint::{Endpoint, Receiver, read},
     recipient::Recipient,
 };
 use crate::config::NotifyConfig;
@@ -94,14 +94,14 @@ fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Ve
         let uses = topics.iter().filter(|other| other.topic == *topic).count();
         ensure!(uses == 1, "the topic of {person} is also in another entry");
 
-        let address = ReceiverUrl::parse(server.trim()).context("url_file")?;
-        let channel = Topic::on_server(address, topic).map(Channel::Ntfy).with_context(|| {
-            format!("the topic of {person} must have 1 to 64 letters, digits, '-' and '_'")
-        })?;
-
         // With a new topic, a person who returns gets a new cursor instead of all old stops.
         // A new URL or access token keeps the cursor, so that the backlog is still delivered.
         let name = format!("{}/{person}/{}", config.name, &sha256_hex(topic)[..6]);
+
+        let address = ReceiverUrl::parse(server.trim()).context("url_file")?;
+        let channel = Channel::personal(&name, address, topic).with_context(|| {
+            format!("the topic of {person} must have 1 to 64 letters, digits, '-' and '_'")
+        })?;
         let recipient = Recipient { person: person.clone() };
         let receiver = Receiver::People(channel);
         endpoints.push(Endpoint::with_receiver(config, name, receiver, Some(recipient)));

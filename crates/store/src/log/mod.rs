@@ -60,7 +60,7 @@ pub struct Log {
 }
 
 /// A position in a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Position {
     /// The last revision that was read.
     pub revision: i64,

@@ -19,10 +19,10 @@ use tokio::time::timeout;
 
 use crate::{
     delivery::{SEND_TIMEOUT, SendError, parse_url},
-    message::{Message, Section, Style, escape::escape_plain_text},
+    message::{Message, RequestText, Style, escape::escape_plain_text},
 };
 
-/// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
+/// How long a server may take for a message (RFC 5321 request 4.5.3.2.6). If we gave up earlier, a
 /// slow server would get the message repeatedly.
 const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 
@@ -32,11 +32,12 @@ const STYLE: Style = Style {
     is_within_limit: |text| text.len() <= 20_000,
 };
 
-/// The replies that say that a login is missing, wrong, too weak or expired (RFC 4954 section 6).
+/// The replies that say that a login is missing, wrong, too weak or expired (RFC 4954 request 6).
 const LOGIN_CODES: [u16; 5] = [432, 530, 534, 535, 538];
 
 /// The recipients and their SMTP server.
-pub(crate) struct Mailer {
+#[derive(Clone)]
+pub(super) struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
     from: Mailbox,
     to: Vec<Mailbox>,
@@ -65,7 +66,7 @@ impl From<Failure> for SendError {
 impl Mailer {
     /// Reads the server's URL: `smtps://USER:PASSWORD@HOST`, or `smtp://...?tls=required` for
     /// STARTTLS. Plaintext only on this machine, or if it is allowed.
-    pub(crate) fn new(
+    pub(super) fn new(
         endpoint: &str,
         url: &str,
         from: Mailbox,
@@ -94,7 +95,7 @@ impl Mailer {
 
     /// Sends a message to all addresses. If the server refuses some of them, even temporarily, the
     /// others still get it, and the message counts as delivered.
-    pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
+    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let mail = self.mail(message).map_err(SendError::retryable)?;
         match self.deliver(mail.envelope(), &mail).await {
             // The library gives up at the first refused recipient, and does not say which it was.
@@ -180,7 +181,7 @@ impl Mailer {
         }
 
         let mut body = message.text(&STYLE) + "\n";
-        if message.sections.iter().any(Section::is_pending) {
+        if message.requests.iter().any(RequestText::is_pending) {
             body += "\nReplying to this mail does not approve or deny anything.\n";
         }
         mail.body(body)
@@ -197,8 +198,8 @@ fn is_about_login(error: &smtp::Error) -> bool {
     error.status().is_some_and(|code| LOGIN_CODES.contains(&code.into()))
 }
 
-/// Whether the server ends the session (RFC 5321 section 3.8), or cannot check logins now (RFC 4954
-/// section 6).
+/// Whether the server ends the session (RFC 5321 request 3.8), or cannot check logins now (RFC 4954
+/// request 6).
 fn is_server_busy(error: &smtp::Error) -> bool {
     match error.status().map(u16::from) {
         Some(421) => true,

@@ -26,7 +26,8 @@ const STYLE: Style = Style {
 };
 
 /// A topic, which phones subscribe to. Its name is a secret.
-pub(crate) struct Topic {
+#[derive(Clone)]
+pub(super) struct Topic {
     server: ReceiverUrl,
     name: String,
 }
@@ -40,7 +41,7 @@ impl fmt::Debug for Topic {
 impl Topic {
     /// Takes the topic from the end of the URL. Messages are posted to the server's root URL as
     /// JSON, which can carry any text. ntfy still decodes the title as if it were a header.
-    pub(crate) fn new(mut address: ReceiverUrl) -> Result<Self> {
+    pub(super) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
         let (server, name) = path.rsplit_once('/').context("must contain the URL of a topic")?;
         address.url.set_path(server);
@@ -49,7 +50,7 @@ impl Topic {
     }
 
     /// `None` unless the name has 1 to 64 ASCII letters, digits, `-` and `_`.
-    pub(crate) fn on_server(mut server: ReceiverUrl, name: &str) -> Option<Self> {
+    pub(super) fn on_server(mut server: ReceiverUrl, name: &str) -> Option<Self> {
         let has_valid_chars =
             name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
         if name.is_empty() || name.len() > 64 || !has_valid_chars {
@@ -60,14 +61,14 @@ impl Topic {
         Some(Self { server, name: name.to_owned() })
     }
 
-    pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
+    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let body = self.body(message);
         delivery::send(self.server.post(body.to_string().into())).await
     }
 
     /// Dismisses a notification on all phones. It also succeeds if the server never will, such as
     /// one before 2.16, which responds with 404.
-    pub(crate) async fn clear(&self, sequence_id: Uuid) -> Result<(), SendError> {
+    pub(super) async fn clear(&self, sequence_id: Uuid) -> Result<(), SendError> {
         let request = self.server.put(&format!("{}/{sequence_id}/clear", self.name));
         let response = delivery::response_to(request).await?;
         let status = response.status();

@@ -50,12 +50,12 @@ fn escape_for_markdown(c: char) -> Option<&'static str> {
     }
 }
 
-pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
+pub(super) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
     delivery::send(channel.post(body(message).to_string().into())).await
 }
 
 /// Whether the block or the text has no room for the follow-ups. People read only one of the two.
-pub(crate) fn omits_follow_ups(message: &Message) -> bool {
+pub(super) fn omits_follow_ups(message: &Message) -> bool {
     message.omits_follow_ups(&STYLE) || message.omits_follow_ups(&MARKDOWN_STYLE)
 }
 

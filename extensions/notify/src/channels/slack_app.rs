@@ -11,8 +11,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::slack;
+use super::{Place, slack};
 use crate::{delivery::SendError, message::Message};
+
+const POST_METHOD: &str = "chat.postMessage";
 
 /// The errors that another text could avoid.
 const CONTENT_ERRORS: [&str; 4] =
@@ -42,28 +44,18 @@ const UNREACHABLE_ERRORS: [&str; 9] = [
 
 /// The app, with the destination of one endpoint. Clones share the rate limit for posts.
 #[derive(Clone, Debug)]
-pub(crate) struct SlackApp {
+pub(super) struct SlackApp {
     api: WebApi,
     /// The channel's id. `None` if the endpoint sends direct messages.
     channel: Option<String>,
     /// The time between two posts to one channel.
-    pub(crate) post_interval: Duration,
+    pub(super) post_interval: Duration,
     next_posts: Arc<Mutex<HashMap<String, Instant>>>,
     team: Arc<OnceCell<Team>>,
 }
 
-/// Where a new message goes.
-#[derive(Clone, Copy)]
-pub(crate) enum Place<'a> {
-    /// The id of a channel or a user.
-    Conversation(&'a str),
-    Thread(&'a MessageAddress),
-    /// A thread, and also its channel.
-    Broadcast(&'a MessageAddress),
-}
-
 /// How to find a person in Slack.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Addressee {
     UserId(String),
     /// An e-mail address, in lower case.
@@ -82,47 +74,47 @@ struct Found {
 }
 
 impl SlackApp {
-    pub(crate) fn new(api: WebApi, channel: Option<String>) -> Self {
+    pub(super) fn new(api: WebApi, channel: Option<String>) -> Self {
         let post_interval = Duration::ZERO;
         Self { api, channel, post_interval, next_posts: Arc::default(), team: Arc::default() }
     }
 
-    /// `None` if the endpoint sends direct messages.
-    pub(crate) fn channel(&self) -> Option<&str> {
-        self.channel.as_deref()
+    /// False if the endpoint sends direct messages.
+    pub(super) fn has_channel(&self) -> bool {
+        self.channel.is_some()
     }
 
-    /// Posts a message that is never updated to the endpoint's channel.
-    pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
-        let channel = self.channel().ok_or_else(|| SendError::busy("there is no channel"))?;
-        let arguments = post_arguments(Place::Conversation(channel));
-        let posted = self.call_once("chat.postMessage", arguments, message, None).await;
-        posted.map(drop).map_err(send_error)
-    }
-
-    /// Posts a message or one of its fallbacks. `None` if the user or the thread is unreachable.
-    pub(crate) async fn post(
+    /// `None` if the user or the thread is unreachable.
+    pub(super) async fn post(
         &self,
         place: Place<'_>,
         message: &Message,
-        review: Option<&ReviewTarget>,
     ) -> Result<Option<MessageAddress>, SendError> {
-        self.call("chat.postMessage", &post_arguments(place), message, review).await
+        let mut arguments = match place {
+            Place::Channel => json!({"channel": self.channel}),
+            Place::User(id) => json!({"channel": id}),
+            Place::Thread(parent) => json!({"channel": parent.channel, "thread_ts": parent.id}),
+            Place::Broadcast(parent) => {
+                json!({"channel": parent.channel, "thread_ts": parent.id, "reply_broadcast": true})
+            }
+        };
+        arguments["unfurl_links"] = json!(false);
+        arguments["unfurl_media"] = json!(false);
+        self.call(POST_METHOD, &arguments, message).await
     }
 
-    /// Replaces a message. Returns false if that will never be possible.
-    pub(crate) async fn update(
+    /// `None` if the message can never be edited.
+    pub(super) async fn edit(
         &self,
         address: &MessageAddress,
         message: &Message,
-        review: Option<&ReviewTarget>,
-    ) -> Result<bool, SendError> {
+    ) -> Result<Option<MessageAddress>, SendError> {
         let arguments = json!({"channel": address.channel, "ts": address.id});
-        Ok(self.call("chat.update", &arguments, message, review).await?.is_some())
+        self.call("chat.update", &arguments, message).await
     }
 
     /// The user id of an addressee. `None` unless that is a full member of the app's workspace.
-    pub(crate) async fn find(&self, addressee: &Addressee) -> Result<Option<String>, SendError> {
+    pub(super) async fn find(&self, addressee: &Addressee) -> Result<Option<String>, SendError> {
         let no_arguments = json!({});
         let team = self.team.get_or_try_init(|| self.api.call("auth.test", &no_arguments)).await;
         let team = team.map_err(send_error)?;
@@ -147,14 +139,13 @@ impl SlackApp {
     }
 
     /// Posts a test message to the channel, or to the member with an address, and updates it.
-    pub(crate) async fn test(&self, name: &str, address: Option<&str>) -> Result<(), SendError> {
-        let conversation = match address {
-            Some(address) => self.find(&Addressee::Address(address.to_owned())).await?,
-            None => self.channel.clone(),
-        };
-        let posted = match &conversation {
-            Some(id) => self.post(Place::Conversation(id), &Message::test(name), None).await?,
-            None => None,
+    pub(super) async fn test(&self, name: &str, address: Option<&str>) -> Result<(), SendError> {
+        let posted = match address {
+            None => self.post(Place::Channel, &Message::test(name)).await?,
+            Some(address) => match self.find(&Addressee::Address(address.to_owned())).await? {
+                Some(user) => self.post(Place::User(&user), &Message::test(name)).await?,
+                None => None,
+            },
         };
         let Some(posted) = posted else {
             let why = "no reachable, full member of the Slack workspace has this address";
@@ -163,7 +154,7 @@ impl SlackApp {
 
         let mut updated = Message::test(name);
         updated.subject += ". Updates work too";
-        if self.update(&posted, &updated, None).await? {
+        if self.edit(&posted, &updated).await?.is_some() {
             Ok(())
         } else {
             Err(SendError::Refused("it was posted, but cannot be updated".to_owned()))
@@ -175,21 +166,11 @@ impl SlackApp {
         method: &str,
         arguments: &Value,
         message: &Message,
-        review: Option<&ReviewTarget>,
     ) -> Result<Option<MessageAddress>, SendError> {
-        let mut sent = self.call_once(method, arguments.clone(), message, review).await;
-        for fallback in message.fallbacks() {
-            if !sent.as_ref().is_err_and(|error| is_among(error, &CONTENT_ERRORS)) {
-                break;
-            }
-            tracing::warn!(method, "Slack rejected a message, so a shorter one is sent");
-            // The button names the namespace, as the link does.
-            let review = review.filter(|_| fallback.link.is_some());
-            sent = self.call_once(method, arguments.clone(), &fallback, review).await;
-        }
+        let sent = self.call_once(method, arguments.clone(), message).await;
 
         // The endpoint's own channel is worth waiting for, but not a user or a former channel.
-        let is_elsewhere = arguments["channel"].as_str() != self.channel();
+        let is_elsewhere = arguments["channel"].as_str() != self.channel.as_deref();
         match sent {
             Ok(Posted { channel, ts }) => Ok(Some(MessageAddress { channel, id: ts })),
             Err(error) if is_among(&error, &LOST_MESSAGE_ERRORS) => Ok(None),
@@ -203,14 +184,14 @@ impl SlackApp {
         method: &str,
         mut arguments: Value,
         message: &Message,
-        review: Option<&ReviewTarget>,
     ) -> Result<Posted, ApiError> {
         let section = slack::section(message);
         // An update would default to `client`, which turns names into links.
         arguments["parse"] = json!("none");
         arguments["text"] = section["text"]["text"].clone();
-        arguments["blocks"] = [section].into_iter().chain(review.map(review_block)).collect();
-        if method != "chat.postMessage" {
+        arguments["blocks"] =
+            [section].into_iter().chain(message.review.as_ref().map(review_block)).collect();
+        if method != POST_METHOD {
             return self.api.call(method, &arguments).await;
         }
 
@@ -239,19 +220,6 @@ impl SlackApp {
         let next = next_posts.entry(channel.to_owned()).or_insert(earliest);
         *next = earliest.max(*next);
     }
-}
-
-fn post_arguments(place: Place<'_>) -> Value {
-    let mut arguments = match place {
-        Place::Conversation(id) => json!({"channel": id}),
-        Place::Thread(parent) => json!({"channel": parent.channel, "thread_ts": parent.id}),
-        Place::Broadcast(parent) => {
-            json!({"channel": parent.channel, "thread_ts": parent.id, "reply_broadcast": true})
-        }
-    };
-    arguments["unfurl_links"] = json!(false);
-    arguments["unfurl_media"] = json!(false);
-    arguments
 }
 
 fn review_block(target: &ReviewTarget) -> Value {

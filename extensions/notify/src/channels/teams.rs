@@ -30,11 +30,11 @@ const STYLE: Style = Style {
     is_within_limit: |text| Value::from(blocks(text)).to_string().len() <= MAX_TEXT_BYTES,
 };
 
-pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
+pub(super) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
     delivery::send(channel.post(body(message).to_string().into())).await
 }
 
-pub(crate) fn omits_follow_ups(message: &Message) -> bool {
+pub(super) fn omits_follow_ups(message: &Message) -> bool {
     message.omits_follow_ups(&STYLE)
 }
 

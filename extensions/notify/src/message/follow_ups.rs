@@ -6,20 +6,20 @@ use approval_core::approval::{OperationResult, stage::Stage};
 use approval_display::short_id;
 use approval_service::urls::PublicUrl;
 
-use super::{Message, Section};
+use super::{Message, RequestText};
 
 /// The follow-ups that are due.
 #[derive(Default)]
 pub(crate) struct FollowUps {
     /// The most important ones.
-    pub(crate) sections: Vec<Section>,
+    pub(crate) requests: Vec<RequestText>,
     /// The rest, which a message only counts.
     pub(crate) others: Vec<Stage>,
 }
 
 impl FollowUps {
     pub(crate) fn is_empty(&self) -> bool {
-        self.sections.is_empty() && self.others.is_empty()
+        self.requests.is_empty() && self.others.is_empty()
     }
 
     /// A line such as `30 more: 20 denied, 10 expired`, if there are others.
@@ -51,9 +51,9 @@ pub(super) fn count_outcomes<'a>(words: impl Iterator<Item = &'a str>) -> String
 impl Message {
     /// A message that has only follow-ups.
     pub(crate) fn of_follow_ups(follow_ups: FollowUps) -> Self {
-        let total = follow_ups.sections.len() + follow_ups.others.len();
+        let total = follow_ups.requests.len() + follow_ups.others.len();
         let others = follow_ups.count_others();
-        let message = Self::about(follow_ups.sections, None);
+        let message = Self::about(follow_ups.requests, None);
         let Some(others) = others else { return message };
 
         let subject = Self::changes_subject(total);
@@ -63,15 +63,15 @@ impl Message {
     /// A message about some approvals that also has follow-ups. One with the title or the operation
     /// of a new request doesn't repeat that title, or the new request would seem to be decided.
     pub(crate) fn with_follow_ups(
-        sections: Vec<Section>,
+        requests: Vec<RequestText>,
         follow_ups: &FollowUps,
         public_url: Option<&PublicUrl>,
     ) -> Self {
-        let titles: HashSet<&String> = sections.iter().map(|new| &new.approval.title).collect();
-        let hashes: HashSet<_> = sections.iter().map(|new| &new.approval.request_hash).collect();
+        let titles: HashSet<&String> = requests.iter().map(|new| &new.approval.title).collect();
+        let hashes: HashSet<_> = requests.iter().map(|new| &new.approval.request_hash).collect();
 
         let mut lines = Vec::new();
-        for earlier in &follow_ups.sections {
+        for earlier in &follow_ups.requests {
             let approval = &earlier.approval;
             let id = short_id(&approval.id);
             if titles.contains(&approval.title) || hashes.contains(&approval.request_hash) {
@@ -83,6 +83,6 @@ impl Message {
         }
         lines.extend(follow_ups.count_others());
 
-        Self { follow_ups: lines.join("\n"), ..Self::about(sections, public_url) }
+        Self { follow_ups: lines.join("\n"), ..Self::about(requests, public_url) }
     }
 }

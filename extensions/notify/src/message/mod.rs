@@ -12,10 +12,11 @@ use approval_service::{
     proto::{convert, links::link},
     urls::PublicUrl,
 };
+use approval_slack_api::ReviewTarget;
 use uuid::Uuid;
 
 use self::escape::{escape, escape_lines};
-pub(crate) use self::{follow_ups::FollowUps, request_text::Section};
+pub(crate) use self::{follow_ups::FollowUps, request_text::RequestText};
 
 pub(crate) mod escape;
 mod follow_ups;
@@ -25,7 +26,7 @@ mod single_request;
 /// How many titles or namespaces one list in a message has.
 const MAX_LIST_ITEMS: usize = 3;
 
-/// Follow-ups must leave most of a message to the requests that it announces.
+/// Follow-ups must leave most of a message to the requests that it is about.
 const MAX_FOLLOW_UP_BYTES: usize = 120;
 
 /// One message to a channel of people.
@@ -38,7 +39,7 @@ pub struct Message {
     /// Details that do not belong to an approval.
     details: LabeledFields,
     /// One for each approval or group, by priority and then by age.
-    pub(crate) sections: Vec<Section>,
+    pub(crate) requests: Vec<RequestText>,
     /// What became of the requests of earlier messages. Empty if there is no news.
     follow_ups: String,
     /// The page with all of them. `None` if there is no inbox page.
@@ -47,6 +48,8 @@ pub struct Message {
     pub(crate) is_severe: bool,
     /// For ntfy: identifies it, so that it can be cleared later.
     pub(crate) sequence_id: Option<Uuid>,
+    /// For the Slack app: the request that its *Review* button opens.
+    pub(crate) review: Option<ReviewTarget>,
 }
 
 type LabeledFields = Vec<(&'static str, String)>;
@@ -81,8 +84,8 @@ fn abridged(mut items: Vec<String>) -> String {
     items.join("\n")
 }
 
-fn request_count(sections: &[Section]) -> usize {
-    sections.iter().map(|section| section.size).sum()
+fn request_count(requests: &[RequestText]) -> usize {
+    requests.iter().map(|request| request.size).sum()
 }
 
 fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec<String> {
@@ -110,43 +113,44 @@ pub(crate) struct StopFindings {
 
 impl Message {
     /// A message about some approvals. The most important come first.
-    pub(crate) fn about(mut sections: Vec<Section>, public_url: Option<&PublicUrl>) -> Self {
-        sections.sort_by_key(Section::priority);
+    pub(crate) fn about(mut requests: Vec<RequestText>, public_url: Option<&PublicUrl>) -> Self {
+        requests.sort_by_key(RequestText::priority);
 
-        let waiting = sections.iter().filter(|section| section.is_pending()).count();
-        let fixed_subject = match (waiting, sections.len()) {
+        let waiting = requests.iter().filter(|request| request.is_pending()).count();
+        let fixed_subject = match (waiting, requests.len()) {
             (0, all) => Self::changes_subject(all),
             (1, _) => "1 request for approval".to_owned(),
             (waiting, _) => format!("{waiting} requests for approval"),
         };
-        let subject = match &sections[..] {
+        let subject = match &requests[..] {
             [one] => one.heading.clone(),
             _ => fixed_subject.clone(),
         };
 
-        let link = match &sections[..] {
+        let link = match &requests[..] {
             [one] => one.link.clone(),
             [first, ..] => public_url.map(|url| url.join(&link("/", &first.namespace, &[]))),
             [] => None,
         };
 
-        let severe = sections.iter().filter(|section| section.is_severe).count();
-        let subject = match sections.len() {
+        let severe = requests.iter().filter(|request| request.is_severe).count();
+        let subject = match requests.len() {
             2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
             _ => subject,
         };
 
-        let groups = groups::group(sections, |section| &section.approval).into_iter();
-        let sections = groups.flat_map(|group| Section::of_group(group, public_url)).collect();
+        let groups = groups::group(requests, |request| &request.approval).into_iter();
+        let requests = groups.flat_map(|group| RequestText::of_group(group, public_url)).collect();
         Self {
             subject,
             fixed_subject,
             details: Vec::new(),
             follow_ups: String::new(),
-            sections,
+            requests,
             link,
             is_severe: severe > 0,
             sequence_id: None,
+            review: None,
         }
     }
 
@@ -164,12 +168,15 @@ impl Message {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
             follow_ups: String::new(),
-            sections: Vec::new(),
+            requests: Vec::new(),
+            // The button names the namespace, as the link does.
+            review: self.review.clone().filter(|_| self.link.is_some()),
             ..self.clone()
         };
         let alone = (!self.follow_ups.is_empty())
             .then(|| Self { follow_ups: String::new(), ..self.clone() });
-        let without_link = self.link.as_ref().map(|_| Self { link: None, ..fixed.clone() });
+        let without_link =
+            self.link.as_ref().map(|_| Self { link: None, review: None, ..fixed.clone() });
         alone.into_iter().chain([fixed]).chain(without_link).collect()
     }
 
@@ -179,7 +186,7 @@ impl Message {
         Self { fixed_subject: subject.clone(), subject, ..Self::default() }
     }
 
-    /// Announces that an invitation was used.
+    /// Says that an invitation was used.
     pub(crate) fn of_passkey(key: &PasskeyRecord) -> Self {
         let time = key.register_time.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC");
         let details = vec![
@@ -194,7 +201,7 @@ impl Message {
         }
     }
 
-    /// Announces a stop or a resume that is the same in each of the namespaces. `followed` are all
+    /// About a stop or a resume that is the same in each of the namespaces. `followed` are all
     /// namespaces of the endpoint.
     pub(crate) fn of_stop(
         event: &StopEvent,
@@ -280,23 +287,23 @@ impl Message {
     }
 
     fn truncated_text(&self, style: &Style, max_bytes: usize, end: &str) -> String {
-        let several = request_count(&self.sections) > 1;
+        let several = request_count(&self.requests) > 1;
         let link = self.link.as_deref().and_then(style.link);
         let mut lines = detail_lines(&self.details, style, max_bytes);
-        if self.sections.is_empty() {
+        if self.requests.is_empty() {
             lines.extend(link.clone());
         }
         let mut text = lines.join("\n");
 
-        for (shown, section) in self.sections.iter().enumerate() {
-            let next = section.text(several, style, max_bytes);
+        for (shown, request) in self.requests.iter().enumerate() {
+            let next = request.text(several, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
-                let omitted = &self.sections[shown..];
+                let omitted = &self.requests[shown..];
                 let mut rest = format!("and {} more", request_count(omitted));
                 // No later message says what became of them.
-                if !self.sections.iter().any(Section::is_pending) {
-                    let outcomes = omitted.iter().map(Section::heading_without_title);
+                if !self.requests.iter().any(RequestText::is_pending) {
+                    let outcomes = omitted.iter().map(RequestText::heading_without_title);
                     rest = format!("{rest}: {}", follow_ups::count_outcomes(outcomes));
                 }
                 if let Some(link) = &link {

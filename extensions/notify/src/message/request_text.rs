@@ -1,4 +1,4 @@
-//! The part of a message that is about one approval, or about one group of requests.
+//! What a message says about one request, or about one group of requests.
 
 use std::sync::Arc;
 
@@ -37,13 +37,12 @@ const HIGH_SEVERITY: &str = " (high severity)";
 const WARNING_LABEL: &str = "Warning";
 
 /// How many notices about other operations a group lists. It can have some for each of hundreds of
-/// workspaces, and a section that is too long cannot be sent.
+/// workspaces, and a text that is too long cannot be sent.
 const MAX_SHARED_NOTICES: usize = 5;
 
-/// The section about one approval. Its strings have passed [`escape`], but not the receiver's own
-/// escaping.
+/// Its strings have passed [`escape`], but not the receiver's own escaping.
 #[derive(Clone, Debug)]
-pub(crate) struct Section {
+pub(crate) struct RequestText {
     /// A heading such as "Approval requested: Delete workspace w1".
     pub(super) heading: String,
     details: LabeledFields,
@@ -61,7 +60,7 @@ pub(crate) struct Section {
     pub(super) namespace: Namespace,
 }
 
-/// The order of a message's sections. A message that is too long loses the last ones.
+/// The order of the requests in a message. A message that is too long loses the last ones.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Priority {
     HighSeverity,
@@ -101,16 +100,16 @@ fn notice_line(notice: &Notice) -> (&'static str, String) {
     (if notice.warning { WARNING_LABEL } else { "Note" }, escape(&notice.message))
 }
 
-/// Removes the lines about other operations from a group's sections, and returns each once.
-fn take_shared_notices(sections: &mut [Section]) -> LabeledFields {
-    for Section { approval, details, .. } in sections.iter_mut() {
+/// Removes the lines about other operations from a group's requests, and returns each once.
+fn take_shared_notices(requests: &mut [RequestText]) -> LabeledFields {
+    for RequestText { approval, details, .. } in requests.iter_mut() {
         for notice in approval.notices().iter().filter(|notice| is_about_others(notice)) {
             let line = notice_line(notice);
             details.retain(|detail| *detail != line);
         }
     }
 
-    let shared = notices::shared(sections.iter().map(|section| &section.approval));
+    let shared = notices::shared(requests.iter().map(|request| &request.approval));
     let mut lines = Vec::new();
     for one in shared.iter().take(MAX_SHARED_NOTICES) {
         let (label, message) = notice_line(one.notice);
@@ -163,8 +162,8 @@ fn deciders(event: &Event, approval: &Approval) -> (&'static str, String) {
     }
 }
 
-impl Section {
-    /// The section for an event. `breadcrumbs` has the names of the workspace and its ancestors,
+impl RequestText {
+    /// The text for an event. `breadcrumbs` has the names of the workspace and its ancestors,
     /// from the root.
     pub(crate) fn new(
         event: &Event,
@@ -230,7 +229,7 @@ impl Section {
         }
     }
 
-    /// A short section that tells the approvers what became of a request.
+    /// A short text that tells the approvers what became of a request.
     pub(crate) fn of_decision(
         event: &Event,
         annotations: &Annotations,
@@ -255,7 +254,7 @@ impl Section {
         }
     }
 
-    /// Turns the section for a request's latest event into one about the request as it is now.
+    /// Turns the text for a request's latest event into one about the request as it is now.
     /// Like a follow-up, it has neither an approver's reason nor the detail of a result.
     pub(super) fn into_current_state(mut self, event: &Event) -> Self {
         if !is_blocked(&self.approval) {
@@ -273,20 +272,20 @@ impl Section {
         self
     }
 
-    /// One section for a [group](groups::group), which names the requests that are unlike the rest.
-    /// Requests with a warning of their own keep their sections, which follow it.
-    pub(super) fn of_group(mut sections: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
-        if sections.len() < 2 {
-            return sections;
+    /// One text for a [group](groups::group), which names the requests that are unlike the rest.
+    /// Requests with a warning of their own keep their texts, which follow it.
+    pub(super) fn of_group(mut requests: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
+        if requests.len() < 2 {
+            return requests;
         }
 
-        let shared_notices = take_shared_notices(&mut sections);
-        let first = &sections[0];
+        let shared_notices = take_shared_notices(&mut requests);
+        let first = &requests[0];
         let mut common = first.details.clone();
-        common.retain(|detail| sections.iter().all(|one| one.details.contains(detail)));
+        common.retain(|detail| requests.iter().all(|one| one.details.contains(detail)));
 
-        let mut details = group_titles(&sections);
-        if sections.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
+        let mut details = group_titles(&requests);
+        if requests.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
         {
             details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
         }
@@ -305,12 +304,12 @@ impl Section {
         }
 
         let warned: Vec<Self> =
-            sections.iter().filter(|one| one.has_own_warning(&common)).cloned().collect();
+            requests.iter().filter(|one| one.has_own_warning(&common)).cloned().collect();
 
         let group = Self {
-            heading: escape(&groups::heading(&first.approval, sections.len(), quoted)),
+            heading: escape(&groups::heading(&first.approval, requests.len(), quoted)),
             details,
-            size: sections.len() - warned.len(),
+            size: requests.len() - warned.len(),
             link: public_url.map(|url| url.join(&group_page(&first.approval, &first.namespace))),
             ..first.clone()
         };
@@ -374,10 +373,10 @@ impl Section {
 }
 
 /// The titles of a group's requests, with the outliers first.
-fn group_titles(sections: &[Section]) -> LabeledFields {
+fn group_titles(requests: &[RequestText]) -> LabeledFields {
     let mut compared = Vec::new();
     let mut too_large = Vec::new();
-    for Section { approval, parameters, .. } in sections {
+    for RequestText { approval, parameters, .. } in requests {
         match parameters.as_deref() {
             Some(parameters) => compared.push((approval, parameters)),
             None => too_large.push(escape(&approval.title)),

@@ -7,24 +7,33 @@ use approval_service::{
     proto::{convert, links::page_of},
     urls::PublicUrl,
 };
+use approval_slack_api::ReviewTarget;
 
-use super::{Message, Section, escape::escape, request_text::current_state};
+use super::{Message, RequestText, escape::escape, request_text::current_state};
 
 impl Message {
-    /// A request's own message in a channel. It is updated, so it may claim a state.
-    pub(crate) fn of_current_state(section: Section, event: &Event) -> Self {
-        let section = section.into_current_state(event);
-        let fixed_subject = section.heading_without_title().to_owned();
-        Self { fixed_subject, ..Self::about(vec![section], None) }
+    /// A request's own message in a channel. It is edited, so it may claim a state.
+    pub(crate) fn of_current_state(
+        request: RequestText,
+        event: &Event,
+        has_review_button: bool,
+    ) -> Self {
+        let (namespace, id) = event.approval.key();
+        let has_button = has_review_button && request.is_pending();
+        let review = if has_button { Some(ReviewTarget { namespace, id }) } else { None };
+
+        let request = request.into_current_state(event);
+        let fixed_subject = request.heading_without_title().to_owned();
+        Self { fixed_subject, review, ..Self::about(vec![request], None) }
     }
 
-    /// A reply to a request's own message. It claims no state, because it is never updated.
-    pub(crate) fn reminder(section: &Section) -> Self {
+    /// A reply to a request's own message. It claims no state, because it is never edited.
+    pub(crate) fn reminder(request: &RequestText) -> Self {
         Self {
-            subject: format!("Reminder: {}", escape(&section.approval.title)),
+            subject: format!("Reminder: {}", escape(&request.approval.title)),
             fixed_subject: "Reminder".to_owned(),
-            link: section.link.clone(),
-            is_severe: section.is_severe,
+            link: request.link.clone(),
+            is_severe: request.is_severe,
             ..Self::default()
         }
     }

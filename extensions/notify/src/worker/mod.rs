@@ -3,14 +3,8 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `digest` | batches events into digests for people, or posts them through the Slack app |
 //! | `wake_ups` | wakes webhooks and chats when a log has new events |
-//! | `sections` | reads what a message says about each event |
-//! | `corrections` | follows up in chats, clears ntfy notifications, and updates Slack messages |
-//! | `stop_queue` | the order in which people are notified of stops |
-//! | `new_passkeys` | announces each new passkey |
-//! | `source` | keeps erased data out of unsent messages |
-//! | `blocking` | keeps a large message from delaying other tasks |
+//! | `new_passkeys` | reports each new passkey |
 
 use std::{sync::Arc, time::Duration};
 
@@ -43,21 +37,30 @@ use super::{
     endpoint::{Endpoint, Receiver},
 };
 
-mod blocking;
-mod corrections;
-mod digest;
 mod new_passkeys;
-mod sections;
-mod source;
-mod stop_queue;
 pub(crate) mod wake_ups;
 
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
 pub(super) const MAX_READ_SIZE: u8 = 64;
 
-/// The values of the label `reason`, for a direct message that is skipped.
-const SKIPPED_UNREACHABLE: &str = "unreachable";
-const SKIPPED_AT_LIMIT: &str = "limit";
+/// Why a direct message is not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Skipped {
+    Unreachable,
+    AtLimit,
+}
+
+impl Skipped {
+    const ALL: [Self; 2] = [Self::Unreachable, Self::AtLimit];
+
+    pub(super) fn counter(self, endpoint: &str) -> IntCounter {
+        let reason = match self {
+            Self::Unreachable => "unreachable",
+            Self::AtLimit => "limit",
+        };
+        METRICS.notify_skipped_direct_messages.with_label_values(&[endpoint, reason])
+    }
+}
 
 /// Consecutive events of one log.
 pub(super) struct Page {
@@ -100,10 +103,10 @@ pub(super) struct EndpointMetrics {
 impl EndpointMetrics {
     pub(super) fn new(endpoint: &Endpoint) -> Self {
         let name = endpoint.name.as_str();
-        // A series must start at 0, or Prometheus misses its first increase.
-        if endpoint.sends_direct_messages() {
-            for reason in [SKIPPED_UNREACHABLE, SKIPPED_AT_LIMIT] {
-                METRICS.notify_skipped_direct_messages.with_label_values(&[name, reason]);
+        if endpoint.capabilities().is_direct {
+            // A series must start at 0, or Prometheus misses its first increase.
+            for reason in Skipped::ALL {
+                reason.counter(name);
             }
         }
 
@@ -118,7 +121,7 @@ impl EndpointMetrics {
 
 impl EndpointWorker {
     /// Delivers whenever no other server does, until this one shuts down.
-    pub(super) async fn run(&self) {
+    pub(super) async fn run(self: &Arc<Self>) {
         while !self.draining.is_cancelled() {
             if let Err(error) = self.run_with_lease().await {
                 log_retry(&error, &format!("cannot notify {} yet", self.endpoint.name));
@@ -129,7 +132,7 @@ impl EndpointWorker {
     }
 
     /// Delivers for as long as this server has the lease.
-    async fn run_with_lease(&self) -> Result<(), Error> {
+    async fn run_with_lease(self: &Arc<Self>) -> Result<(), Error> {
         let store = &self.store;
         let endpoint = &self.endpoint;
         let Some(lease) = store.take_endpoint(&endpoint.name, false).await? else {
@@ -145,11 +148,11 @@ impl EndpointWorker {
                 Receiver::People(channel) => {
                     // The name may have belonged to a webhook.
                     store.clear_retries(&lease).await?;
-                    self.send_digests(&lease, channel).await
+                    self.notify_people(&lease, channel).await
                 }
             }
         };
-        let announces_passkeys = self.has_passkeys && !endpoint.sends_direct_messages();
+        let announces_passkeys = self.has_passkeys && !endpoint.capabilities().is_direct;
         let done = tokio::select! {
             done = deliver => done,
             never = self.announce_passkeys(), if announces_passkeys => match never {},
@@ -229,17 +232,9 @@ impl EndpointWorker {
         Ok(Page { start: beginning, events: Vec::new(), has_more: true })
     }
 
-    /// Makes one attempt to send. After a failure, returns the delay before the next one.
-    pub(super) async fn attempt<T>(
-        &self,
-        backoff: &mut Backoff,
-        sending: impl Future<Output = Result<T, SendError>>,
-    ) -> Result<T, Duration> {
-        let response = sending.await.map_err(|failure| self.record_failure(backoff, &failure))?;
-        *backoff = Backoff::default();
+    pub(super) fn record_delivery(&self) {
         self.metrics.delivered.inc();
         self.outage.record_success();
-        Ok(response)
     }
 
     /// Returns the delay before the next attempt.
@@ -259,7 +254,7 @@ impl EndpointWorker {
     }
 
     /// Sleeps, but returns early when the server shuts down.
-    pub(super) async fn sleep_unless_draining(&self, time: Duration) {
+    async fn sleep_unless_draining(&self, time: Duration) {
         self.draining.run_until_cancelled(sleep(time)).await;
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use super::EndpointWorker;
 use crate::{
+    channels::Place,
     delivery::{Backoff, SendError},
     endpoint::Receiver,
     message::Message,
@@ -41,16 +42,22 @@ impl EndpointWorker {
         let Some(key) = self.store.unannounced_passkey(endpoint).await? else {
             return Ok(PASSKEY_POLL_INTERVAL);
         };
-        if let Err(delay) = self.attempt(backoff, self.send_passkey(&key)).await {
-            return Ok(delay);
+        if let Err(failure) = self.send_passkey(&key).await {
+            return Ok(self.record_failure(backoff, &failure));
         }
+
+        *backoff = Backoff::default();
+        self.record_delivery();
         self.store.mark_passkey_announced(key.id, endpoint).await?;
         Ok(Duration::ZERO)
     }
 
     async fn send_passkey(&self, key: &PasskeyRecord) -> Result<(), SendError> {
         match &self.endpoint.receiver {
-            Receiver::People(channel) => channel.send(&Message::of_passkey(key)).await,
+            Receiver::People(channel) => channel
+                .post(Place::Channel, &Message::of_passkey(key), Backoff::default())
+                .await
+                .map(drop),
             Receiver::Webhook(webhook) => {
                 let event = Event {
                     r#type: EventType::PasskeyRegistered.into(),

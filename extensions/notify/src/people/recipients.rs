@@ -3,14 +3,14 @@
 //! A requester can put any address in `on_behalf_of`. So each requesting principal has its own
 //! limits, and principals take turns.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use approval_api::names::{OnBehalfOf, Principal};
 use approval_core::approval::people::{Actor, People};
 use tokio::time::Instant;
 
 use super::allowance::Allowance;
-use crate::channels::slack_app::Addressee;
+use crate::channels::Addressee;
 
 /// The prefix of the principals that are Slack users.
 const SLACK_AUTHENTICATOR: &str = "slack";
@@ -41,29 +41,26 @@ pub(super) fn addressee(name: &OnBehalfOf, people: &People) -> Option<Addressee>
     Some(Addressee::Address(name.as_str().to_ascii_lowercase()))
 }
 
-#[derive(Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Recipients {
     /// The time and the result of each recent lookup.
-    lookups: HashMap<Addressee, (Instant, Option<String>)>,
-    messages: HashMap<Addressee, Allowance>,
-    requesters: HashMap<Principal, Requester>,
+    lookups: BTreeMap<Addressee, (Instant, Option<String>)>,
+    messages: BTreeMap<Addressee, Allowance>,
+    requesters: BTreeMap<Principal, Requester>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Requester {
     /// When it first addressed each person, and whether that needed a lookup.
-    addressed: HashMap<Addressee, (Instant, bool)>,
+    addressed: BTreeMap<Addressee, (Instant, bool)>,
     last_turn: Option<Instant>,
 }
 
 impl Recipients {
-    /// Forgets what no longer counts. `message_window` is the period of each person's allowance.
-    pub(super) fn expire(&mut self, now: Instant, message_window: Duration) {
+    /// Forgets what no longer counts.
+    pub(super) fn expire(&mut self, now: Instant) {
         self.lookups.retain(|_, (time, _)| now - *time < CACHE_DURATION);
-        self.messages.retain(|_, allowance| {
-            allowance.expire(now, message_window);
-            !allowance.is_unused()
-        });
+        self.messages.retain(|_, allowance| allowance.used(now) > 0);
         self.requesters.retain(|_, requester| {
             requester.addressed.retain(|_, (time, _)| now - *time < REQUESTER_WINDOW);
             !requester.addressed.is_empty()
@@ -71,7 +68,14 @@ impl Recipients {
     }
 
     /// Counts a message against the limits. Returns false, and counts nothing, if it exceeds one.
-    pub(super) fn admit(&mut self, principal: &Principal, to: &Addressee, now: Instant) -> bool {
+    /// It counts against the person's allowance until `end`.
+    pub(super) fn admit(
+        &mut self,
+        principal: &Principal,
+        to: &Addressee,
+        now: Instant,
+        end: Instant,
+    ) -> bool {
         let addressed = &mut self.requesters.entry(principal.clone()).or_default().addressed;
         let needs_lookup = !self.lookups.contains_key(to);
         let lookups = addressed.values().filter(|(_, was_looked_up)| *was_looked_up).count();
@@ -81,10 +85,10 @@ impl Recipients {
         }
 
         let allowance = self.messages.entry(to.clone()).or_default();
-        if !allowance.has_room() {
+        if !allowance.has_room(now) {
             return false;
         }
-        allowance.spend(now);
+        allowance.spend(now, end);
         addressed.entry(to.clone()).or_insert((now, needs_lookup));
         true
     }
@@ -143,20 +147,21 @@ mod tests {
         let flood = example_principal("flood");
         let now = Instant::now();
 
-        let looked_up = (0..100).filter(|n| recipients.admit(&flood, &person(*n), now)).count();
+        let looked_up =
+            (0..100).filter(|n| recipients.admit(&flood, &person(*n), now, now)).count();
         assert_eq!(looked_up, MAX_LOOKUPS);
-        assert!(recipients.admit(&example_principal("other"), &person(99), now));
+        assert!(recipients.admit(&example_principal("other"), &person(99), now, now));
 
         for number in 100..200 {
             recipients.remember(person(number), None, now);
         }
-        let cached = (100..200).filter(|n| recipients.admit(&flood, &person(*n), now)).count();
+        let cached = (100..200).filter(|n| recipients.admit(&flood, &person(*n), now, now)).count();
         assert_eq!(looked_up + cached, MAX_RECIPIENTS);
 
-        recipients.expire(now + REQUESTER_WINDOW, Duration::ZERO);
-        assert!(recipients.admit(&flood, &person(50), now + REQUESTER_WINDOW));
+        recipients.expire(now + REQUESTER_WINDOW);
+        assert!(recipients.admit(&flood, &person(50), now + REQUESTER_WINDOW, now));
         assert!(recipients.cached(&person(100)).is_some());
-        recipients.expire(now + CACHE_DURATION, Duration::ZERO);
+        recipients.expire(now + CACHE_DURATION);
         assert!(recipients.cached(&person(100)).is_none());
     }
 }

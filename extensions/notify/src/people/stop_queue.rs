@@ -13,9 +13,10 @@ use super::source::Source;
 const MAX_SEPARATE_MESSAGES: usize = 10;
 
 /// The unsent stops and resumes. Those of one namespace are in the order of its log.
-#[derive(Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct StopQueue(Vec<QueuedStop>);
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct QueuedStop {
     source: Source,
     time: Timestamp,
@@ -24,7 +25,7 @@ struct QueuedStop {
 
 /// Everything that a message says about a stop or a resume, except its namespace. It is only
 /// compared, because it may have been erased since it was read.
-#[derive(PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Content {
     resumes: bool,
     workspace_id: WorkspaceId,

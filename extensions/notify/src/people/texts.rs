@@ -1,4 +1,4 @@
-//! Turns events into the sections of a message. A page of events shares its reads, because
+//! Turns events into what a message says about them. A page of events shares its reads, because
 //! requesters write in batches, and a notifier that read for each event would fall behind them.
 
 use std::collections::{HashMap, HashSet};
@@ -9,10 +9,11 @@ use approval_core::{
     error::Error,
 };
 use approval_service::{extension::deliveries::LoggedEvent, proto::notices::Background};
-use approval_slack_api::ReviewTarget;
 
-use super::EndpointWorker;
-use crate::message::{Message, Section};
+use crate::{
+    message::{Message, RequestText},
+    worker::EndpointWorker,
+};
 
 /// An event, and the log entry that contains it.
 pub(super) type ApprovalEvent<'a> = (&'a Event, &'a LoggedEvent);
@@ -27,11 +28,11 @@ impl DisplayNames {
 }
 
 impl EndpointWorker {
-    /// A section for each event, in the same order. The events must belong to one namespace.
-    pub(super) async fn sections(
+    /// A text for each event, in the same order. The events must belong to one namespace.
+    pub(super) async fn texts(
         &self,
         events: &[ApprovalEvent<'_>],
-    ) -> Result<Vec<Section>, Error> {
+    ) -> Result<Vec<RequestText>, Error> {
         let Some((first, _)) = events.first() else { return Ok(Vec::new()) };
         let namespace = &first.approval.request.namespace;
         let policy = self.policy.get();
@@ -60,7 +61,7 @@ impl EndpointWorker {
         let histories = self.store.history(namespace, &pending).await?;
         let paths = self.store.registered_paths(namespace, &to_look_up).await?;
 
-        let mut sections = Vec::new();
+        let mut texts = Vec::new();
         for (event, logged) in events {
             let request = &event.approval.request;
             let path = paths
@@ -69,7 +70,7 @@ impl EndpointWorker {
             let history = histories.get(&request.id).map(Vec::as_slice).unwrap_or_default();
             let breadcrumbs: Vec<String> =
                 logged.origin.iter().rev().map(|id| names.of(id).to_owned()).collect();
-            sections.push(Section::new(
+            texts.push(RequestText::new(
                 event,
                 &logged.annotations,
                 &Background { path, has_tree, history, compared: None },
@@ -78,43 +79,40 @@ impl EndpointWorker {
                 self.public_url.as_ref(),
             ));
         }
-        Ok(sections)
+        Ok(texts)
     }
 
-    /// The Slack app's message about a request as it is after an event, and its *Review* button.
+    /// A request's own message, as it is after an event.
     pub(super) async fn own_message(
         &self,
         logged: &LoggedEvent,
         is_direct: bool,
-    ) -> Result<(Message, Option<ReviewTarget>), Error> {
+    ) -> Result<Message, Error> {
         let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
         if is_direct {
             let policy = self.policy.get();
             let public_url = self.public_url.as_ref();
-            return Ok((Message::direct(event, &logged.annotations, &policy, public_url), None));
+            return Ok(Message::direct(event, &logged.annotations, &policy, public_url));
         }
 
-        let section = self.sections(&[(event, logged)]).await?.remove(0);
-        let (namespace, id) = event.approval.key();
-        let has_button = self.has_review_button && section.is_pending();
-        let review = if has_button { Some(ReviewTarget { namespace, id }) } else { None };
-        Ok((Message::of_current_state(section, event), review))
+        let text = self.texts(&[(event, logged)]).await?.remove(0);
+        Ok(Message::of_current_state(text, event, self.has_review_button))
     }
 
-    /// Like [`Self::sections`], for follow-ups.
-    pub(super) async fn decision_sections(&self, events: &[ApprovalEvent<'_>]) -> Vec<Section> {
+    /// Like [`Self::texts`], for follow-ups.
+    pub(super) async fn follow_up_texts(&self, events: &[ApprovalEvent<'_>]) -> Vec<RequestText> {
         let Some((first, _)) = events.first() else { return Vec::new() };
         let namespace = &first.approval.request.namespace;
         // If this fails, the titles have the whole ids instead.
         let names = self.display_names(namespace, events).await.unwrap_or_default();
 
         let policy = self.policy.get();
-        let mut sections = Vec::new();
+        let mut texts = Vec::new();
         for (event, logged) in events {
             let name = names.of(&event.approval.request.operation.workspace_id);
-            sections.push(Section::of_decision(event, &logged.annotations, name, &policy));
+            texts.push(RequestText::of_decision(event, &logged.annotations, name, &policy));
         }
-        sections
+        texts
     }
 
     /// The names of the events' workspaces and their ancestors.

@@ -1,0 +1,114 @@
+//! Chooses what to send next. It has no I/O and no clock.
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::state::{Background, Route, State, Step, Unsent};
+use crate::channels::Capabilities;
+
+/// Returns its step if that may be taken now.
+type Priority = fn(&State, Capabilities, Instant) -> Option<Step>;
+
+/// The first of these that has a step wins. Posts come first, and the loop waits for each. The last
+/// two run in the background, one at a time, so they never delay a post.
+const PRIORITIES: [Priority; 5] = [stop, separate_message, digest, follow_ups, edit_or_clear];
+
+pub(super) fn next(state: &State, channel: Capabilities, now: Instant) -> Step {
+    let step = PRIORITIES.iter().find_map(|priority| priority(state, channel, now));
+    step.unwrap_or_else(|| Step::WaitUntil(state.next_deadline(now)))
+}
+
+/// A stop or a resume waits for nothing but the backoff, with one exception: a request that one
+/// stop has overtaken goes before the next stop, so that many stops cannot starve the requests.
+fn stop(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
+    let (source, namespaces) = state.stops.next()?;
+    let is_request_due =
+        separate_message(state, channel, now).is_some() || digest(state, channel, now).is_some();
+    if state.posts.is_paused(now) || is_request_due && state.attempts_before_next_stop > 0 {
+        return None;
+    }
+    Some(Step::Stop { source: source.clone(), namespaces, overtakes_request: is_request_due })
+}
+
+/// A request's own message, a reminder or a direct message. High severity goes first, then new
+/// requests before reminders, and then the oldest. Requesters of direct messages take turns.
+fn separate_message(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
+    if state.posts.is_paused(now) || now < state.batch_time()? {
+        return None;
+    }
+
+    let separate = state.unsent.iter().filter(|(_, one)| !is_for_digest(one, state, channel, now));
+    let (id, unsent) = separate.min_by_key(|(id, one)| {
+        let is_new_request = one.is_pending && !matches!(one.route, Some(Route::Reminder(_)));
+        (state.recipients.last_turn(&one.requested_by), !one.is_severe, !is_new_request, **id)
+    })?;
+
+    let route = unsent.route.clone()?;
+    let follow_ups =
+        if route == Route::Channel { due_follow_ups(state, channel) } else { Vec::new() };
+    Some(after_follow_ups(state, Step::Post { id: *id, route, follow_ups }))
+}
+
+/// One message for all requests that get none of their own.
+fn digest(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
+    if state.posts.is_paused(now) || now < state.digest_time()? {
+        return None;
+    }
+
+    let shared = state.unsent.iter().filter(|(_, one)| is_for_digest(one, state, channel, now));
+    let ids: Vec<Uuid> = shared.map(|(id, _)| *id).collect();
+    if ids.is_empty() {
+        return None;
+    }
+    Some(after_follow_ups(state, Step::Digest { ids, follow_ups: due_follow_ups(state, channel) }))
+}
+
+/// Follow-ups get a message of their own only if no request is unsent, because a request takes them
+/// along. They are rare, because requests need the chat's rate limit.
+fn follow_ups(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
+    let ids = due_follow_ups(state, channel);
+    let is_idle = state.background.is_none() && state.stops.is_empty() && state.unsent.is_empty();
+    if !is_idle || ids.is_empty() || now < state.follow_up_time()? {
+        return None;
+    }
+    Some(Step::FollowUps(ids))
+}
+
+/// These wait for the stops, so that people read why a request was cancelled before they see it.
+/// They also wait for a post that has failed: it may have arrived, and its retry must not come
+/// after its clearing.
+fn edit_or_clear(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
+    let is_retrying = state.posts.has_failed() && !state.unsent.is_empty();
+    if state.background.is_some()
+        || state.edits.is_paused(now)
+        || !state.stops.is_empty()
+        || is_retrying
+    {
+        return None;
+    }
+
+    if channel.clears {
+        return if state.outdated.is_empty() { None } else { Some(Step::Clear) };
+    }
+    let mut editable = state.outdated.iter().filter(|one| one.is_edited(channel));
+    editable.next().map(|one| Step::Edit(one.id))
+}
+
+/// A full digest must go at once, because no more events are read until then.
+fn is_for_digest(unsent: &Unsent, state: &State, channel: Capabilities, now: Instant) -> bool {
+    let has_room = state.own_messages.has_room(now) && !state.is_full();
+    !channel.edits || unsent.route == Some(Route::Channel) && !has_room
+}
+
+/// The requests that need a follow-up, except those that are about to be posted again.
+fn due_follow_ups(state: &State, channel: Capabilities) -> Vec<Uuid> {
+    let due = state.outdated.iter().filter(|one| one.gets_follow_up(channel));
+    due.map(|one| one.id).filter(|id| !state.unsent.contains_key(id)).collect()
+}
+
+/// A follow-up must never arrive after the message about a later request, or a chat's last word
+/// could be "Approved" for an operation that is waiting again. So one that is on its way is
+/// abandoned first, and then goes with the request.
+fn after_follow_ups(state: &State, post: Step) -> Step {
+    if state.background == Some(Background::FollowUps) { Step::AbandonFollowUps } else { post }
+}

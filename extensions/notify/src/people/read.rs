@@ -1,0 +1,391 @@
+//! Reads the logs' new events and the outdated messages into the planner's state.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use approval_api::names::Namespace;
+use approval_core::{
+    approval::{
+        self, ApprovalKey, CancelCause, Entry, EventKind, deadlines::is_reminder, stage::Stage,
+    },
+    error::Error,
+};
+use approval_service::extension::{
+    StoreError,
+    deliveries::{EndpointLease, LoggedEvent, Outdated, Position, Shown},
+    log_retry,
+};
+use jiff::Timestamp;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{
+    source::{Source, reread_erased},
+    state::{OutdatedMessage, State, Trigger, Unsent},
+    texts::ApprovalEvent,
+};
+use crate::{
+    channels::Capabilities,
+    message::RequestText,
+    worker::{EndpointWorker, MAX_READ_SIZE},
+};
+
+/// The maximum total size of the drafts' parameters, which are kept only to find outliers.
+const MAX_PARAMETER_BYTES: usize = 2 * 1024 * 1024;
+
+/// How many poll intervals pass between two reads of the table, if this server has changed nothing.
+/// A server that has lost the lease may still record an edit.
+const POLLS_PER_SWEEP: u32 = 10;
+
+/// It keeps what the steps need, but the planner does not.
+pub(super) struct Reader<'a> {
+    worker: &'a EndpointWorker,
+    lease: &'a EndpointLease,
+    channel: Capabilities,
+    /// How far each log was read, unless that is its saved cursor.
+    positions: HashMap<Namespace, Position>,
+    /// The logs that the last read did not finish, in the order of their next turns.
+    unread: VecDeque<(Namespace, Position)>,
+    /// One for each unsent request.
+    drafts: HashMap<Uuid, Draft>,
+    /// The approvals whose rows may lack an event that was read.
+    changed: HashSet<ApprovalKey>,
+    outdated: Vec<Outdated>,
+    /// When to read the outdated messages again. `None`: at once.
+    next_sweep: Option<Instant>,
+}
+
+/// What a message will say about an unsent request.
+pub(super) struct Draft {
+    pub(super) text: RequestText,
+    pub(super) source: Source,
+    /// The event that the text shows.
+    pub(super) shown: Shown,
+    /// The time of the request's first unsent event.
+    since: Timestamp,
+}
+
+/// The events of one page that people will read about.
+#[derive(Default)]
+struct Selection<'a> {
+    /// At most one for each approval.
+    events: Vec<ApprovalEvent<'a>>,
+    /// For each approval, the last event that the endpoint subscribes to.
+    triggers: HashMap<Uuid, Trigger>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) async fn start(
+        worker: &'a EndpointWorker,
+        lease: &'a EndpointLease,
+        channel: Capabilities,
+    ) -> Result<Self, Error> {
+        if channel.tracks_messages() {
+            worker.store.advance_all_announcements(lease).await?;
+        }
+        Ok(Self {
+            worker,
+            lease,
+            channel,
+            positions: HashMap::new(),
+            unread: VecDeque::new(),
+            drafts: HashMap::new(),
+            changed: HashSet::new(),
+            outdated: Vec::new(),
+            next_sweep: None,
+        })
+    }
+
+    /// Brings the state up to date, and returns the time at which it is.
+    pub(super) async fn read(&mut self, state: &mut State) -> Result<Instant, Error> {
+        self.read_logs(state).await?;
+        if self.channel.tracks_messages() {
+            self.read_table(state).await?;
+        }
+
+        let now = Instant::now();
+        self.route(state, now).await?;
+        self.drafts.retain(|id, _| state.unsent.contains_key(id));
+        self.report_oldest_event(state);
+        Ok(now)
+    }
+
+    /// Whether the next read would find events without waiting.
+    pub(super) fn has_more(&self, state: &State) -> bool {
+        !self.unread.is_empty() && !state.is_full()
+    }
+
+    pub(super) fn table_has_changed(&mut self) {
+        self.next_sweep = None;
+    }
+
+    /// Returns false if the lease is lost.
+    pub(super) async fn save_cursors(&mut self, state: &State) -> Result<bool, Error> {
+        let sent = state.take_sent(&mut self.positions);
+        Ok(sent.is_empty() || self.worker.store.move_cursors(self.lease, &sent).await?)
+    }
+
+    /// The rows of these requests.
+    pub(super) fn outdated(&self, ids: &[Uuid]) -> Vec<Outdated> {
+        let ids: HashSet<&Uuid> = ids.iter().collect();
+        self.outdated.iter().filter(|row| ids.contains(&row.latest.key.1)).cloned().collect()
+    }
+
+    pub(super) fn draft(&self, id: Uuid) -> Result<&Draft, Error> {
+        self.drafts.get(&id).ok_or_else(|| Error::internal("an unsent request has no draft"))
+    }
+
+    /// Reads the drafts' events again if anything in their logs was erased meanwhile.
+    pub(super) async fn drafts_without_erased_data(
+        &mut self,
+        ids: &[Uuid],
+    ) -> Result<Vec<&Draft>, Error> {
+        let sources = self.drafts.values_mut().map(|draft| &mut draft.source).collect();
+        let events = reread_erased(&self.worker.store, sources).await?;
+        for (draft, logged) in self.drafts.values_mut().zip(events) {
+            let Some(logged) = logged else { continue };
+            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+            draft.text = self.worker.texts(&[(event, &logged)]).await?.remove(0);
+        }
+
+        self.limit_parameters();
+        ids.iter().map(|id| self.draft(*id)).collect()
+    }
+
+    /// Reads the logs until they end, the digest is full, or the time is up. They take turns, so
+    /// that one namespace cannot keep the others out of a message.
+    async fn read_logs(&mut self, state: &mut State) -> Result<(), Error> {
+        let worker = self.worker;
+        for (namespace, cursor) in worker.undelivered_logs(self.lease).await? {
+            if !state.backlogs.contains(&namespace) {
+                let position = self.positions.get(&namespace).copied().unwrap_or(cursor);
+                self.unread.push_back((namespace, position));
+            }
+        }
+
+        let deadline = Instant::now() + worker.delays.max_read_duration;
+        // Each log gets one turn despite the deadline, so that a restore's stops share a message.
+        let mut first_turns = self.unread.len();
+        while self.has_more(state)
+            && (first_turns > 0 || Instant::now() < deadline)
+            && !worker.draining.is_cancelled()
+        {
+            let count = self.unread.len().min(usize::from(MAX_READ_SIZE));
+            first_turns = first_turns.saturating_sub(count);
+            let batch = self.unread.drain(..count).collect();
+            self.read_pages(state, batch).await?;
+        }
+
+        state.backlogs = self.unread.iter().map(|(log, _)| log.clone()).collect();
+        Ok(())
+    }
+
+    async fn read_pages(
+        &mut self,
+        state: &mut State,
+        batch: Vec<(Namespace, Position)>,
+    ) -> Result<(), Error> {
+        let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();
+        let tails = self.worker.store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
+
+        for ((namespace, after), tail) in batch.into_iter().zip(tails) {
+            let erasures = tail.log.erasures;
+            let page = match self.worker.page(&namespace, after, tail) {
+                Ok(page) => page,
+                // The next sweep retries it.
+                Err(error) => {
+                    log_retry(&error, &format!("cannot read the event log of {namespace}"));
+                    continue;
+                }
+            };
+
+            self.add_page(state, &namespace, erasures, &page.events).await?;
+            let end = page.events.last().map_or(page.start, LoggedEvent::position);
+            self.positions.insert(namespace.clone(), end);
+            if page.has_more {
+                self.unread.push_back((namespace, end));
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_page(
+        &mut self,
+        state: &mut State,
+        namespace: &Namespace,
+        erasures: i64,
+        events: &[LoggedEvent],
+    ) -> Result<(), Error> {
+        let worker = self.worker;
+        let stops = worker.endpoint.stop_filter(&worker.store, namespace, events).await?;
+        let mut selection = Selection::default();
+        for logged in events {
+            match &logged.entry {
+                Entry::Approval(event) => self.select((event, logged), &mut selection, state),
+                Entry::Stop(event) => {
+                    if worker.endpoint.subscribes_to_stop(logged, &stops) {
+                        state.stops.push(Source::new(namespace, logged, erasures), event);
+                    }
+                }
+                Entry::Workspace(_) | Entry::BudgetUsed(_) => {}
+            }
+        }
+
+        let texts = worker.texts(&selection.events).await?;
+        for ((event, logged), text) in selection.events.into_iter().zip(texts) {
+            let approval = &event.approval;
+            let operation = &approval.request.operation;
+            let id = approval.id();
+            let earlier = state.unsent.get(&id).map(|unsent| &unsent.trigger);
+            let Some(&trigger) = selection.triggers.get(&id).or(earlier) else { continue };
+
+            let unsent = Unsent {
+                namespace: namespace.clone(),
+                is_pending: text.is_pending(),
+                is_severe: text.is_severe,
+                trigger,
+                requested_by: operation.requested_by.clone(),
+                on_behalf_of: operation.on_behalf_of.clone(),
+                route: None,
+            };
+            state.add_unsent(id, unsent, Instant::now());
+
+            let stage = Stage::of(&approval.status);
+            let draft = Draft {
+                text,
+                source: Source::new(namespace, logged, erasures),
+                shown: Shown { key: approval.key(), revision: logged.revision, stage },
+                since: self.drafts.get(&id).map_or(event.time, |earlier| earlier.since),
+            };
+            self.drafts.insert(id, draft);
+        }
+
+        self.drafts.retain(|id, _| state.unsent.contains_key(id));
+        self.limit_parameters();
+        Ok(())
+    }
+
+    /// Selects an event if people must read about it, and drops what the event makes pointless.
+    fn select<'e>(
+        &mut self,
+        (event, logged): ApprovalEvent<'e>,
+        selection: &mut Selection<'e>,
+        state: &mut State,
+    ) {
+        let approval = &event.approval;
+        let id = approval.id();
+        if approval.state() != approval::State::Pending {
+            let was_decided = matches!(event.kind, EventKind::Approved | EventKind::Denied)
+                || matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
+            state.end_request(id, was_decided);
+            selection.events.retain(|(earlier, _)| {
+                earlier.approval.id() != id || earlier.approval.state() != approval::State::Pending
+            });
+        }
+
+        // A new request has no row yet, and no message shows an additional reason.
+        if self.channel.tracks_messages()
+            && !matches!(event.kind, EventKind::Requested | EventKind::ReasonAdded)
+        {
+            self.changed.insert(approval.key());
+        }
+
+        let worker = self.worker;
+        let is_wanted = worker.endpoint.subscribes_to(event, logged)
+            && worker.endpoint.recipient.as_ref().is_none_or(|person| {
+                person.gets(event, &logged.origin, &worker.team.borrow(), &worker.policy.get())
+            });
+        if is_wanted {
+            let trigger = Trigger { revision: logged.revision, is_reminder: is_reminder(event) };
+            selection.triggers.insert(id, trigger);
+        }
+
+        // An unsent message must have the current warnings and count of approvals.
+        let changes_text = matches!(
+            event.kind,
+            EventKind::MarkedStale | EventKind::Reviewed | EventKind::VerdictVoided
+        );
+        let is_unsent = state.unsent.contains_key(&id)
+            || selection.events.iter().any(|(earlier, _)| earlier.approval.id() == id);
+        if is_wanted || changes_text && is_unsent {
+            selection.events.retain(|(earlier, _)| earlier.approval.id() != id);
+            selection.events.push((event, logged));
+        }
+    }
+
+    /// Beyond the size limit, the largest requests are posted without being compared. Sending early
+    /// instead would let a few large requests skip the message interval.
+    fn limit_parameters(&mut self) {
+        let mut bytes: usize = self.drafts.values().map(|draft| draft.text.parameter_bytes()).sum();
+        while bytes > MAX_PARAMETER_BYTES
+            && let Some(largest) =
+                self.drafts.values_mut().max_by_key(|draft| draft.text.parameter_bytes())
+        {
+            bytes -= largest.text.parameter_bytes();
+            largest.text.forget_parameters();
+        }
+    }
+
+    /// The rows advance before the cursors move, so that a crash cannot lose an outdated message.
+    async fn read_table(&mut self, state: &mut State) -> Result<(), Error> {
+        let changed: Vec<ApprovalKey> = self.changed.drain().collect();
+        let has_advanced = self.worker.store.advance_announcements(self.lease, &changed).await?;
+        if !has_advanced && self.next_sweep.is_some_and(|time| Instant::now() < time) {
+            return Ok(());
+        }
+
+        // Stops and requests are posted even if this fails.
+        let mut polls = POLLS_PER_SWEEP;
+        self.outdated = self.outdated_rows().await.unwrap_or_else(|error| {
+            error.log("cannot read the outdated messages yet");
+            polls = 1;
+            Vec::new()
+        });
+        self.next_sweep = Some(Instant::now() + polls * self.worker.delays.poll_interval);
+
+        let messages = self
+            .outdated
+            .iter()
+            .map(|row| OutdatedMessage { id: row.latest.key.1, is_own: row.message.is_some() });
+        state.set_outdated(messages.collect(), self.channel, Instant::now());
+        Ok(())
+    }
+
+    async fn outdated_rows(&self) -> Result<Vec<Outdated>, StoreError> {
+        let store = &self.worker.store;
+        if !(self.channel.is_chat && self.channel.edits) {
+            return store.outdated_announcements(self.lease, None).await;
+        }
+        // A read is limited, and rows that wait for a follow-up must not hide those to edit.
+        let mut rows = store.outdated_announcements(self.lease, Some(true)).await?;
+        rows.extend(store.outdated_announcements(self.lease, Some(false)).await?);
+        Ok(rows)
+    }
+
+    /// Looks up what was already posted about the requests that are due.
+    async fn route(&self, state: &mut State, now: Instant) -> Result<(), Error> {
+        let ids = state.unrouted(self.channel, now);
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let drafts = ids.iter().filter_map(|id| self.drafts.get(id));
+        let keys: Vec<ApprovalKey> = drafts.map(|draft| draft.shown.key.clone()).collect();
+        let posts = self.worker.store.posts(self.lease, &keys).await?;
+
+        let policy = self.worker.policy.get();
+        state.recipients.expire(now);
+        for id in ids {
+            if let Err(skipped) =
+                state.route(id, posts.get(&id), self.channel, policy.people(), now)
+            {
+                skipped.counter(&self.worker.endpoint.name).inc();
+            }
+        }
+        Ok(())
+    }
+
+    fn report_oldest_event(&self, state: &State) {
+        let requests = self.drafts.values().map(|draft| draft.since);
+        let oldest = requests.chain(state.stops.oldest_event_time()).min();
+        self.worker.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
+    }
+}
