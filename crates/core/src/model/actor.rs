@@ -28,6 +28,20 @@ impl Actor {
     }
 }
 
+/// A person listed in the policy. Stops store it as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Person {
+    /// The name in the policy.
+    pub name: Alias,
+    /// The principals this person signs in as.
+    #[serde(default)]
+    pub principals: Vec<Principal>,
+    /// Other names of this person in `on_behalf_of`, and values of an issuer's `alias_claim`.
+    #[serde(default)]
+    pub aliases: Vec<Alias>,
+}
+
 /// Further names are ignored. Each verdict stores its approver's names.
 const MAX_NAMES: usize = 6;
 

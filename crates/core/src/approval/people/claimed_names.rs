@@ -4,57 +4,37 @@
 //! something: a self-approval, a second verdict, the lifting of a denial or an escape from a stop.
 //! It never grants anything, and the names are never displayed.
 //!
-//! Two addresses match only if they are equal, because a platform cannot list all its users who
+//! Two addresses match only at the same domain, because a platform cannot list all its users who
 //! share a mailbox name. A bare name, such as `sam`, matches `sam@` at any domain.
 
 use super::{
     ClaimedNames,
-    target::{Name, normalize},
+    name::{bracketed, normalize},
+    pattern::Pattern,
 };
 
 impl ClaimedNames {
-    /// Whether any of them matches any of `others`.
+    /// Whether any of them matches any of `others`, with any tag.
     pub(super) fn match_any<'a>(&self, mut others: impl Iterator<Item = &'a str>) -> bool {
-        if self.is_empty() {
-            return false;
-        }
-        let own: Vec<Name> = self.iter().map(parse).collect();
-        others.any(|other| {
-            let other = parse(other);
-            own.iter().any(|name| name.is_same_as(&other))
-        })
+        let own: Vec<Pattern> = self.patterns().collect();
+        others.any(|other| own.iter().any(|pattern| pattern.matches(other)))
     }
 
-    /// Whether any of them appears in a string as a whole word.
+    /// The second pattern of `sam+ci@corp.example` matches the bare name `sam+ci`.
+    pub(super) fn patterns(&self) -> impl Iterator<Item = Pattern> {
+        self.iter().flat_map(|name| [Pattern::new(name), Pattern::with_tag(name)])
+    }
+
+    /// Whether any of them appears in a string as a whole word, with the same tag.
     pub(super) fn occur_in(&self, text: &str) -> bool {
-        if self.is_empty() {
-            return false;
-        }
-        let text = comparable(text);
-        // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
-        let address = text.split_once('<').and_then(|(_, rest)| rest.strip_suffix('>'));
-        let address = address.filter(|address| address.contains('@'));
-
-        self.iter().any(|name| match address {
-            Some(address) if name.contains('@') => parse(name).occurs_in(address),
-            Some(_) | None => parse(name).occurs_in(&text),
+        self.iter().map(Pattern::with_tag).any(|pattern| {
+            let text = normalize(text);
+            // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
+            let address =
+                bracketed(&text).filter(|it| it.contains('@') && pattern.domain.is_some());
+            pattern.occurs_in(address.unwrap_or(&text))
         })
     }
-}
-
-/// A key that two names share if they match.
-pub(super) fn lookup_key(name: &str) -> String {
-    parse(name).mailbox
-}
-
-fn parse(name: &str) -> Name {
-    Name::of(&comparable(name))
-}
-
-/// [`Name`] ignores the tag in `sam+ci@example.com`. With another joiner in place of the `+`, the
-/// tag stays part of the mailbox.
-fn comparable(text: &str) -> String {
-    normalize(text).replace('+', "_")
 }
 
 #[cfg(test)]
@@ -84,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_must_be_equal_but_a_bare_name_matches_any_domain() {
+    fn addresses_need_the_same_domain_but_a_bare_name_matches_any_domain() {
         let sam = login("corp:00u1 sam@example.com");
 
         for (other, is_sam) in [
@@ -95,7 +75,7 @@ mod tests {
             ("corp:7 kim@example.com sam@example.com", true),
             ("corp:7 sam@other.example", false),
             ("corp:sam@other.example", false),
-            ("corp:7 sam+test@example.com", false),
+            ("corp:7 sam+test@example.com", true),
             ("corp:7 sam.jones@example.com", false),
             ("corp:7", false),
         ] {

@@ -80,7 +80,7 @@ proptest! {
                 || actor.aliases().any(|alias| person.has_name(&fold(alias)))
         });
         let own = actor.aliases().chain([actor.principal.subject()]);
-        let mut names: BTreeSet<String> = own.flat_map(name_variants).collect();
+        let mut names: BTreeSet<String> = own.flat_map(variants).collect();
         let namesakes = scan(&people, |person| {
             person.name_variants().any(|one| names.contains(&one))
                 || actor.claimed_names.match_any(person.names())

@@ -4,11 +4,13 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use approval_api::names::Principal;
 
-use super::{Person, claimed_names, name_variants};
-use crate::approval::{
-    case_fold::{NameSet, fold},
-    people::target,
+use super::{
+    Person,
+    name::{normalize, variants},
+    pattern::Pattern,
+    words::NameSet,
 };
+use crate::approval::case_fold::fold;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PeopleIndex {
@@ -28,9 +30,11 @@ impl PeopleIndex {
             let keys: BTreeSet<_> = person
                 .names_and_principals()
                 .flat_map(|name| {
-                    name_variants(name)
-                        .chain([fold(name), claimed_names::lookup_key(name)])
-                        .chain(target::lookup_keys(name))
+                    variants(name).into_iter().chain([
+                        normalize(name),
+                        Pattern::new(name).local,
+                        Pattern::with_tag(name).local,
+                    ])
                 })
                 .collect();
             for key in keys {

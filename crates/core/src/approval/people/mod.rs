@@ -10,16 +10,23 @@ use std::{
 };
 
 use approval_api::names::{Alias, OnBehalfOf, Principal};
-use serde::Deserialize;
 
-use self::{disjoint_sets::DisjointSets, index::PeopleIndex};
-use super::case_fold::{Words, fold, personal_part, without_mail_domains};
-pub use crate::model::actor::{Actor, ClaimedNames};
+use self::{
+    disjoint_sets::DisjointSets,
+    index::PeopleIndex,
+    name::{Name, variants},
+    words::Words,
+};
+use super::case_fold::fold;
+pub use crate::model::actor::{Actor, ClaimedNames, Person};
 
 mod claimed_names;
 mod disjoint_sets;
 mod index;
+mod name;
+mod pattern;
 pub mod target;
+mod words;
 
 /// The authenticator of people who decide in Slack, as in `slack:U0123ABCD`.
 pub const SLACK: &str = "slack";
@@ -52,20 +59,6 @@ pub enum Lapse {
     Group { approver: Principal, group: Principal },
 }
 
-/// A person listed in the policy.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Person {
-    /// The name in the policy.
-    pub name: Alias,
-    /// The principals this person signs in as.
-    #[serde(default)]
-    pub principals: Vec<Principal>,
-    /// Other names of this person in `on_behalf_of`, and values of an issuer's `alias_claim`.
-    #[serde(default)]
-    pub aliases: Vec<Alias>,
-}
-
 /// Joins the values of an issuer's `alias_claim` into one alias. Skips values that are not valid
 /// names or would exceed the length limit.
 pub fn join_aliases(values: &[&str]) -> Option<Alias> {
@@ -86,7 +79,7 @@ struct ResolvedActor<'a> {
     listed: Vec<usize>,
     /// The people in `listed`. For an unlisted actor, the listed people who share a name with it.
     related: Vec<&'a Person>,
-    /// All names of the person except the claimed ones, as [`name_variants`].
+    /// All names of the person except the claimed ones, as [`variants`].
     names: BTreeSet<String>,
 }
 
@@ -101,13 +94,7 @@ impl People {
     /// Indexes the people of a policy.
     pub fn new(listed: Vec<Person>, distrusted: Vec<Principal>) -> Self {
         let index = Arc::new(PeopleIndex::new(&listed, &distrusted));
-        Self {
-            index,
-            listed: listed.into(),
-            distrusted: distrusted.into(),
-            lapses: Vec::new(),
-            has_slack: false,
-        }
+        Self { index, listed: listed.into(), distrusted: distrusted.into(), ..Self::default() }
     }
 
     /// The same people, on a server where they can decide in Slack. On other servers, [`SLACK`] can
@@ -149,8 +136,8 @@ impl People {
         !self.distrusted.is_empty() && self.index.distrusted.contains(&fold(principal.as_str()))
     }
 
-    /// Whether two actors appear to be the same person: they share a name, and the policy does not
-    /// list them as different people.
+    /// Who counts once in a quorum: two actors who share a name, unless the policy lists them as
+    /// different people.
     pub fn are_same_person(&self, one: &Actor, other: &Actor) -> bool {
         one.principal == other.principal || self.resolve(one).may_be(&self.resolve(other))
     }
@@ -226,7 +213,7 @@ impl People {
     fn resolve<'a>(&'a self, actor: &'a Actor) -> ResolvedActor<'a> {
         let listed = self.entries(actor);
         let own = actor.aliases().chain([actor.principal.subject()]);
-        let mut names: BTreeSet<String> = own.flat_map(name_variants).collect();
+        let mut names: BTreeSet<String> = own.flat_map(variants).collect();
         let related: Vec<&Person> = match &*listed {
             // An unlisted actor can be any listed person with the same name.
             [] => self.namesakes(&names, &actor.claimed_names),
@@ -236,9 +223,9 @@ impl People {
         ResolvedActor { actor, listed, related, names }
     }
 
-    /// The listed people who have one of these [`name_variants`], or a name that is claimed.
+    /// The listed people who have one of these [`variants`], or a name that is claimed.
     fn namesakes(&self, names: &BTreeSet<String>, claimed: &ClaimedNames) -> Vec<&Person> {
-        let keys = names.iter().cloned().chain(claimed.iter().map(claimed_names::lookup_key));
+        let keys = names.iter().cloned().chain(claimed.patterns().map(|pattern| pattern.local));
         self.candidates(keys)
             .map(|(_, person)| person)
             .filter(|person| {
@@ -248,9 +235,9 @@ impl People {
             .collect()
     }
 
-    /// Whether a string mentions the person behind an actor by any of their names. It can give
-    /// false positives but no false negatives: `dave` can mean `dave.miller@corp.example`. However,
-    /// the exact name of one listed person never matches another listed person.
+    /// Who counts as the person in `on_behalf_of`: anybody whom it mentions by any of their names.
+    /// It errs towards yes: `dave` can mean `dave.miller@corp.example`. However, the exact name of
+    /// one listed person never matches another listed person.
     pub fn mentions(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
         let resolved = self.resolve(actor);
         let words = Words::of(text.as_str());
@@ -261,8 +248,8 @@ impl People {
 
     /// Whether `actor` is listed, and `name` belongs to a different listed person.
     fn names_another_person(&self, name: &str, actor: &ResolvedActor<'_>) -> bool {
-        self.find_by_name(name)
-            .is_some_and(|meant| !actor.listed.is_empty() && !actor.listed.contains(&meant))
+        !actor.listed.is_empty()
+            && matches!(&*self.find_all_by_name(&fold(name)), [one] if !actor.listed.contains(one))
     }
 
     /// Whether a string is exactly one of an actor's names, and not that of any other listed
@@ -288,20 +275,14 @@ impl People {
             return true;
         }
 
-        let target = without_mail_domains(target);
+        let names = target.split_whitespace().map(Name::parse);
+        let names = names.map(|name| if name.is_address() { name.account() } else { name.text });
+        let target = names.collect::<Vec<_>>().join(" ");
         let words = Words::of(&target);
         named.is_ok_and(|named| self.are_same_person(&named, actor))
-            || resolved.names.iter().map(|name| personal_part(name)).any(|own| {
+            || resolved.names.iter().map(|name| Name::parse(name).personal_part()).any(|own| {
                 words.mentions(own) && !names_another || Words::of(own).mentions(&target)
             })
-    }
-
-    /// The only listed person who has exactly this name.
-    fn find_by_name(&self, name: &str) -> Option<usize> {
-        match &*self.find_all_by_name(&fold(name)) {
-            [person] => Some(*person),
-            _ => None,
-        }
     }
 
     /// The listed people who have exactly this folded name.
@@ -363,17 +344,12 @@ impl Person {
     }
 
     fn name_variants(&self) -> impl Iterator<Item = String> {
-        self.names().flat_map(name_variants)
+        self.names().flat_map(variants)
     }
 }
 
-/// A name, folded, with and without its email domain.
-fn name_variants(name: &str) -> impl Iterator<Item = String> + use<> {
-    let name = fold(name);
-    let mailbox = name.rsplit_once('@').map(|(mailbox, _)| mailbox.to_owned());
-    mailbox.into_iter().chain([name]).filter(|name| !name.is_empty())
-}
-
+#[cfg(test)]
+mod documented_tests;
 #[cfg(test)]
 mod fuzz_tests;
 #[cfg(test)]

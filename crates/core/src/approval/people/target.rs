@@ -5,13 +5,11 @@
 
 use approval_api::names::{OnBehalfOf, Principal};
 
-use crate::approval::{
-    case_fold::{fold, is_one_word},
-    people::{Actor, People, Person},
+use super::{
+    Actor, People, Person,
+    name::{bracketed, normalize, split_names},
+    pattern::Pattern,
 };
-
-/// Characters that join the parts of a name, as in `sam.jones`.
-const JOINERS: [char; 3] = ['.', '-', '_'];
 
 /// The principals and names that a stop's `requester` matches.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,21 +18,12 @@ pub struct Target {
     /// subject, such as `system:serviceaccount:prod:agent-7`.
     principals: Vec<String>,
     /// The names and addresses given in the stop.
-    names: Vec<Name>,
+    names: Vec<Pattern>,
     /// Other names of the same listed people.
-    others: Vec<Name>,
+    others: Vec<Pattern>,
     /// Names that only match a complete string: subjects with a colon, and the subjects of listed
     /// people, which can be as short as `7`.
-    subjects: Vec<Name>,
-}
-
-/// A name or an email address, folded.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Name {
-    /// The name, or the part before the `@`, without a tag.
-    pub(super) mailbox: String,
-    /// The part after the `@`.
-    domain: Option<String>,
+    subjects: Vec<Pattern>,
 }
 
 impl Target {
@@ -42,9 +31,8 @@ impl Target {
     /// belongs to a person listed in the policy, their other names match too.
     pub fn new(name: &OnBehalfOf, people: &People) -> Self {
         let target = Self::written(name);
-        let keys = target.principals.iter().chain(target.names.iter().map(|name| &name.mailbox));
-        let candidates: Vec<&Person> = people.candidates(keys).map(|(_, person)| person).collect();
-        target.with_names_of(candidates.into_iter())
+        let listed = target.people_in(people);
+        target.with_names_of(listed)
     }
 
     /// The name alone, without the policy.
@@ -52,87 +40,97 @@ impl Target {
         let text = normalize(name.as_str());
         let mut target = Self::default();
         for form in [Some(&*text), significant_part(&text)].into_iter().flatten() {
-            match Principal::parse(form) {
-                Ok(_) => {
-                    target.principals.push(form.to_owned());
-                    target.subjects.push(Name::of(form));
-                }
-                Err(_) => target.names.push(Name::of(form)),
+            if Principal::parse(form).is_ok() {
+                target.principals.push(form.to_owned());
+                target.subjects.push(Pattern::new(form));
+            } else {
+                target.names.push(Pattern::new(form));
             }
         }
         target
     }
 
-    /// Adds the other names of the people that it matches.
+    /// The listed people whom a [written](Self::written) name selects.
+    pub(in crate::approval) fn people_in<'a>(&self, people: &'a People) -> Vec<&'a Person> {
+        let keys = self.principals.iter().chain(self.names.iter().map(|name| &name.local));
+        let candidates = people.candidates(keys).map(|(_, person)| person);
+        candidates.filter(|one| self.has_name_of(one) || self.has_address_of(one)).collect()
+    }
+
+    /// Adds the names of those people whom a [written](Self::written) name selects. An address must
+    /// not stop its mailbox at other domains, so the bare names that it adds match no address.
     pub(in crate::approval) fn with_names_of<'a>(
         mut self,
-        people: impl Iterator<Item = &'a Person>,
+        people: impl IntoIterator<Item = &'a Person>,
     ) -> Self {
-        let listed: Vec<&Person> = people.filter(|one| self.means(one)).collect();
-        for person in listed {
+        let selected: Vec<(bool, &Person)> = people
+            .into_iter()
+            .map(|person| (self.has_name_of(person), person))
+            .filter(|(by_name, person)| *by_name || self.has_address_of(person))
+            .collect();
+
+        for (covers_domains, person) in selected {
+            let pattern = |name| Pattern { covers_domains, ..Pattern::new(name) };
             let names = person.aliases.iter().chain([&person.name]);
-            self.others.extend(names.map(|name| Name::of(&normalize(name.as_str()))));
-            for principal in &person.principals {
-                self.principals.push(normalize(principal.as_str()));
-                self.subjects.push(Name::of(&normalize(principal.subject())));
-            }
+            self.others.extend(names.map(|name| pattern(name.as_str())));
+            self.subjects.extend(person.principals.iter().map(|one| pattern(one.subject())));
+            self.principals.extend(person.principals.iter().map(|one| normalize(one.as_str())));
         }
         self
     }
 
-    fn means(&self, person: &Person) -> bool {
-        let mut names = person.names().map(|name| Name::of(&normalize(name)));
+    /// Whether it has a principal of the person, or one of their names without a domain.
+    fn has_name_of(&self, person: &Person) -> bool {
+        let mut bare = self.names.iter().filter(|own| own.domain.is_none());
         person.names_and_principals().any(|one| self.principals.contains(&normalize(one)))
-            || names.any(|name| self.names.iter().any(|own| own.is_same_as(&name)))
+            || bare.any(|own| person.names().any(|name| own.matches(name)))
     }
 
-    /// Whether it matches a requester: the calling principal, or the person in `on_behalf_of`.
+    /// Whether it has an address of the person. Only if they have none, the mailbox is enough.
+    fn has_address_of(&self, person: &Person) -> bool {
+        let (addresses, bare): (Vec<_>, Vec<_>) =
+            person.names().partition(|name| Pattern::new(name).domain.is_some());
+        let names = if addresses.is_empty() { bare } else { addresses };
+        self.names.iter().any(|own| names.iter().any(|name| own.matches(name)))
+    }
+
+    /// Whom a stop covers: whether it matches the calling principal, or the person in
+    /// `on_behalf_of`.
     pub fn reaches(&self, requester: &Actor, on_behalf_of: Option<&OnBehalfOf>) -> bool {
         let subject = normalize(requester.principal.subject());
-        // `auth0|sam`, `CORP\sam` and `spiffe://corp.example/people/sam`.
+        // Not after a colon, or `agent-7` would match the service accounts of all namespaces.
         let last = subject.rsplit(['|', '\\', '/']).next().unwrap_or(&subject);
-        let own = [Name::of(&subject), Name::of(last)];
         self.principals.contains(&normalize(requester.principal.as_str()))
             || self.principals.contains(&subject)
-            || self.names.iter().any(|name| own.iter().any(|own| own.is_same_as(name)))
-            || requester.aliases().any(|alias| self.has(&normalize(alias)))
-            || requester.claimed_names.iter().any(|name| self.has(&normalize(name)))
+            || self.names.iter().any(|name| name.matches(&subject) || name.matches(last))
+            || requester.aliases().chain(requester.claimed_names.iter()).any(|name| self.has(name))
             || on_behalf_of.is_some_and(|text| self.occurs_in(&normalize(text.as_str())))
     }
 
-    /// All names, from any source.
-    fn all(&self) -> impl Iterator<Item = &Name> {
+    fn all(&self) -> impl Iterator<Item = &Pattern> {
         self.names.iter().chain(&self.others).chain(&self.subjects)
     }
 
     fn has(&self, name: &str) -> bool {
-        let name = Name::of(name);
-        self.all().any(|own| own.is_same_as(&name))
+        self.all().any(|own| own.matches(name))
     }
 
     fn occurs_in(&self, text: &str) -> bool {
-        let mut words = text.split(is_delimiter).chain([text]);
+        let mut words = split_names(text).chain([text]);
         self.has(text)
             || words.any(|word| self.principals.iter().any(|principal| principal == word))
             || self.names.iter().chain(&self.others).any(|name| name.occurs_in(text))
     }
 
     /// The keys for looking up the subjects that have used this name as an alias. Two names are the
-    /// same if a key of one is among the [`alias_keys`] of the other.
+    /// same if a key of one is among the [`alias_keys`] of the other. Both are stored.
     pub fn keys(&self) -> Vec<String> {
-        self.all()
-            .flat_map(|Name { mailbox, domain }| match domain {
-                Some(domain) => [mailbox.clone(), format!("{mailbox}@{domain}")],
-                None => [mailbox.clone(), format!("{mailbox}@")],
-            })
-            .collect()
+        let keys = self.all().flat_map(|Pattern { local, domain, covers_domains, .. }| {
+            let domain = domain.as_deref().or(covers_domains.then_some(""));
+            [Some(local.clone()), domain.map(|domain| format!("{local}@{domain}"))]
+        });
+        keys.flatten().collect()
     }
-}
-
-/// The forms of a listed name or principal by which [`Target::new`] looks its person up.
-pub(in crate::approval) fn lookup_keys(name: &str) -> [String; 2] {
-    let name = normalize(name);
-    [Name::of(&name).mailbox, name]
 }
 
 /// The part of a stop's name that determines what the stop matches, folded.
@@ -141,85 +139,19 @@ pub fn significant_name(name: &OnBehalfOf) -> String {
     significant_part(&text).unwrap_or(&text).to_owned()
 }
 
-/// The address in `Sam <sam@corp.example>`, or `sam` in `sam (via chat)`. `None` if the text has
-/// neither form.
+/// The address in `Sam <sam@corp.example>`, or `sam` in `sam (via chat)`.
 fn significant_part(text: &str) -> Option<&str> {
-    let address = text.split_once('<').and_then(|(_, rest)| rest.strip_suffix('>'));
-    address.or_else(|| text.split_once(" (").map(|(before, _)| before))
+    bracketed(text).or_else(|| text.split_once(" (").map(|(before, _)| before))
 }
 
 /// The keys of an actor's aliases: the address itself, and the same mailbox at any domain.
 pub fn alias_keys(actor: &Actor) -> Vec<String> {
-    let names = actor.aliases().map(|alias| Name::of(&normalize(alias)));
-    let keys = names.flat_map(|Name { mailbox, domain }| match domain {
-        Some(domain) => vec![format!("{mailbox}@{domain}"), format!("{mailbox}@")],
-        None => vec![mailbox],
+    let names = actor.aliases().map(Pattern::new);
+    let keys = names.flat_map(|Pattern { local, domain, .. }| match domain {
+        Some(domain) => vec![format!("{local}@{domain}"), format!("{local}@")],
+        None => vec![local],
     });
     keys.collect()
-}
-
-impl Name {
-    pub(super) fn of(normalized: &str) -> Self {
-        let (mailbox, domain) = match normalized.rsplit_once('@') {
-            Some((mailbox, domain)) if !mailbox.is_empty() && !normalized.contains(['<', ' ']) => {
-                (mailbox.split('+').next().unwrap_or(mailbox), Some(domain.to_owned()))
-            }
-            Some(_) | None => (normalized.trim_start_matches('@'), None),
-        };
-        Self { mailbox: mailbox.to_owned(), domain }
-    }
-
-    /// Whether two names are the same. One of them may lack its domain.
-    pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        let is_missing = self.domain.is_none() || other.domain.is_none();
-        !self.mailbox.is_empty()
-            && self.mailbox == other.mailbox
-            && (is_missing || self.domain == other.domain)
-    }
-
-    /// Whether it appears in a string as a whole word, with or without its domain.
-    pub(super) fn occurs_in(&self, text: &str) -> bool {
-        !self.mailbox.is_empty()
-            && text.match_indices(&self.mailbox).any(|(start, found)| {
-                let before = &text[..start];
-                let after = &text[start + found.len()..];
-                let begins = !is_joined(found.chars().next(), before.chars().rev(), true);
-                begins
-                    && match domain(after) {
-                        Some(domain) => self.domain.as_deref().is_none_or(|own| own == domain),
-                        None => !is_joined(found.chars().next_back(), after.chars(), false),
-                    }
-            })
-    }
-}
-
-/// Whether a name continues past one of its ends. `beyond` yields the adjacent characters, nearest
-/// first.
-fn is_joined(end: Option<char>, mut beyond: impl Iterator<Item = char>, is_begin: bool) -> bool {
-    let next = beyond.next();
-    let joins = next.is_some_and(|c| JOINERS.contains(&c) || is_begin && c == '@');
-    is_one_word(end, if joins { beyond.next() } else { next })
-}
-
-/// The domain of an address, given the text that follows its mailbox, which may start with a tag.
-fn domain(text: &str) -> Option<&str> {
-    let (tag, rest) = text.split_once('@')?;
-    let is_tag = tag.is_empty() || tag.starts_with('+') && !tag.contains(char::is_whitespace);
-    let domain = rest.split(ends_domain).next().unwrap_or(rest).trim_end_matches('.');
-    (is_tag && !domain.is_empty()).then_some(domain)
-}
-
-fn ends_domain(c: char) -> bool {
-    !(c.is_alphanumeric() || c == '.' || c == '-')
-}
-
-fn is_delimiter(c: char) -> bool {
-    c.is_whitespace() || "<>()[]\"',;".contains(c)
-}
-
-/// Folds a string and collapses white space to single spaces.
-pub(super) fn normalize(text: &str) -> String {
-    fold(text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -372,6 +304,37 @@ mod tests {
 
         assert!(!reaches(&people, "sj", "tokens:backend", "agent 00u1 of kim"));
         assert!(!reaches(&people, "sj@other.example", "tokens:sam", ""));
+    }
+
+    #[test]
+    fn address_stops_no_namesake_at_another_domain() {
+        let max = |aliases: &[&str]| Person {
+            name: Alias::parse("max").unwrap(),
+            principals: vec![Principal::parse("corp:00u1").unwrap()],
+            aliases: aliases.iter().map(|alias| Alias::parse(alias).unwrap()).collect(),
+        };
+        let with_address = People::new(vec![max(&["max@corp.example"])], Vec::new());
+        let without_address = People::new(vec![max(&[])], Vec::new());
+        let mailboxes = ["max", "max@corp.example", "max@customer.example", "max@other.example"];
+
+        for (people, stopped, stops_listed, expected) in [
+            (&with_address, "max@customer.example", false, [true, false, true, false]),
+            (&with_address, "max@corp.example", true, [true, true, false, false]),
+            (&with_address, "Max <max@corp.example>", true, [true, true, false, false]),
+            (&without_address, "max@corp.example", true, [true, true, false, false]),
+            (&with_address, "max", true, [true; 4]),
+            (&with_address, "corp:00u1", true, [true; 4]),
+        ] {
+            assert_eq!(reaches(people, stopped, "corp:00u1", ""), stops_listed, "{stopped}");
+            assert_eq!(mailboxes.map(|name| reaches(people, stopped, "x:y", name)), expected);
+
+            let keys = Target::new(&OnBehalfOf::parse(stopped).unwrap(), people).keys();
+            let is_found = mailboxes.map(|name| {
+                let user = Actor::new(Principal::parse("x:y").unwrap(), Alias::parse(name).ok());
+                alias_keys(&user).iter().any(|key| keys.contains(key))
+            });
+            assert_eq!(is_found, expected, "{stopped}");
+        }
     }
 
     #[test]
