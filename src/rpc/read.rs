@@ -7,7 +7,10 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{ApprovalView, Operation, State, category::Category, period::Period},
+    approval::{
+        ApprovalView, Operation, State, category::Category, people::filter::PersonFilter,
+        period::Period,
+    },
     error::Error,
 };
 use approval_engine::{
@@ -140,7 +143,7 @@ impl ApprovalService {
             states,
             category,
             actions,
-            person,
+            person: person.map(|text| PersonFilter::new(&text, caller.policy().people())),
             on_behalf_of,
             period,
             is_by_request_time,

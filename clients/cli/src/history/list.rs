@@ -92,7 +92,8 @@ pub struct List {
     /// request.
     #[arg(long, value_name = "FIGURE", value_parser = category_parser(), conflicts_with = "states")]
     counted_as: Option<Category>,
-    /// Only approvals whose requester or approver has this text in their name.
+    /// Only what this person requested, decided or changed. A complete address or principal means
+    /// that person, and other text matches any part of a name.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     person: String,
     /// Only those requested on behalf of exactly this name.

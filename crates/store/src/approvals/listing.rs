@@ -4,8 +4,8 @@ use std::{cmp::Reverse, collections::HashSet};
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
-    ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, case_fold::fold, category::Category,
-    period::Period, stop::Stop,
+    ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, category::Category,
+    people::filter::PersonFilter, period::Period, stop::Stop,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -33,8 +33,8 @@ pub struct Filter {
     /// Applies in addition to `states` and `budget_uses`, which determine the indexes to read.
     pub category: Option<Category>,
     pub actions: Vec<Action>,
-    /// A substring of the name of a requester or approver.
-    pub person: Option<OnBehalfOf>,
+    /// The requester, or anybody who has decided or changed the approval.
+    pub person: Option<PersonFilter>,
     /// An exact name.
     pub on_behalf_of: Option<OnBehalfOf>,
     pub period: Period,
@@ -258,7 +258,6 @@ impl PageScan<'_> {
 
         let mut max_workspaces = INITIAL_SCANNED_WORKSPACES;
         let mut source = self.source(&selection, max_workspaces).await?;
-        let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
         let mut listed = Vec::new();
         let mut searched = 0;
         let mut in_other_workspaces: usize = 0;
@@ -268,7 +267,7 @@ impl PageScan<'_> {
             let (mut window, next) = self.window(&source, before, size).await?;
             in_other_workspaces +=
                 self.remove_other_workspaces(&selection, &source, &mut window).await?;
-            listed.extend(window.into_iter().filter(|one| self.matches(one, person.as_deref())));
+            listed.extend(window.into_iter().filter(|one| self.matches(one)));
 
             match next {
                 Some(next) if listed.len() < wanted => before = next,
@@ -291,16 +290,16 @@ impl PageScan<'_> {
         Ok(ScanResult { listed, searched_to: Some(before) })
     }
 
-    /// Applies the filter, except for its workspaces. `person` is the filter's person, case-folded.
-    fn matches(&self, one: &ListedApproval, person: Option<&str>) -> bool {
-        let Filter { states, category, actions, on_behalf_of, period, .. } = self.filter;
+    /// Applies the filter, except for its workspaces.
+    fn matches(&self, one: &ListedApproval) -> bool {
+        let Filter { states, category, actions, person, on_behalf_of, period, .. } = self.filter;
         let run_time = if self.filter.is_by_request_time { None } else { one.run_time };
 
         (states.is_empty() || one.status.is_none_or(|status| states.contains(&status.state)))
             && category.is_none_or(|category| category.includes(one.status))
             && period.includes(one.request_time, run_time)
             && (actions.is_empty() || actions.contains(&one.action))
-            && person.is_none_or(|person| fold(&one.names).contains(person))
+            && person.as_ref().is_none_or(|person| person.matches(&one.names))
             && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
     }
 

@@ -17,8 +17,8 @@ use crate::{
     client::rows::{Columns, sql_limit},
 };
 
-/// The columns for a list and its filters. The names of the requester and approvers are read only
-/// if the parameter is true.
+/// The columns for a list and its filters. The names are read only if the parameter is true. Only
+/// the last event says who lifted a denial or settled a result.
 macro_rules! listed {
     ($with_names:literal) => {
         concat!(
@@ -34,7 +34,11 @@ macro_rules! listed {
                 concat_ws(chr(10), v.verdict ->> 'approver', v.verdict ->> 'alias'), chr(10)
             )
             FROM jsonb_array_elements(a.verdicts) AS v (verdict)
-        )
+        ),
+        CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
+            SELECT concat_ws(chr(10), f.actor, f.actor_alias) FROM approval_authority.events AS f
+            WHERE f.namespace = a.namespace AND f.approval_id = a.id AND f.version = a.version
+        ) END
     ) ELSE '' END AS names"
         )
     };
@@ -157,7 +161,7 @@ pub(crate) struct ListedApproval {
     pub request_time: Timestamp,
     pub run_time: Option<Timestamp>,
     pub text_bytes: i32,
-    /// The names of the requester and approvers, one per line, if they were asked for.
+    /// The names of the requester and of those who acted, one per line, if they were asked for.
     pub names: String,
 }
 

@@ -2,9 +2,15 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-use approval_api::{digest::RequestHash, escape::quoted, names::Action};
+use approval_api::{
+    digest::RequestHash,
+    escape::quoted,
+    names::{Action, OnBehalfOf},
+};
 use approval_core::{
-    approval::{ApprovalView, budget::BudgetUseEvent, period::Period},
+    approval::{
+        ApprovalView, budget::BudgetUseEvent, people::filter::PersonFilter, period::Period,
+    },
     error::Error,
 };
 use approval_display::{record::retention_warning, short_id};
@@ -142,6 +148,8 @@ pub(crate) struct Filters {
     pub(crate) actions: Vec<Choice>,
     pub(crate) workspace: String,
     pub(crate) person: String,
+    /// Whether `person` matches any part of a name, and so can find several people.
+    pub(crate) is_person_partial: bool,
     /// The first and the last day, both included.
     pub(crate) since: String,
     pub(crate) until: String,
@@ -161,6 +169,9 @@ impl Filters {
             actions: choices(&query.action, actions.into_iter()),
             workspace: query.workspace.as_str().to_owned(),
             person: query.person.to_string(),
+            is_person_partial: OnBehalfOf::parse(query.person.as_str()).is_ok_and(|text| {
+                matches!(PersonFilter::new(&text, policy.people()), PersonFilter::Part(_))
+            }),
             since: query.since.to_string(),
             until: query.until.to_string(),
         }

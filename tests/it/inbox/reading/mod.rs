@@ -30,24 +30,29 @@ pub struct Reader<'a> {
 }
 
 /// The value of a header.
-fn text<'a>(response: &'a Response, name: &header::HeaderName) -> &'a str {
+pub fn text<'a>(response: &'a Response, name: &header::HeaderName) -> &'a str {
     response.headers()[name].to_str().unwrap()
 }
 
 /// The first cookie that a response sets.
-fn cookie(response: &Response) -> String {
+pub fn cookie(response: &Response) -> String {
     let cookie = text(response, &header::SET_COOKIE);
     cookie.split(';').next().unwrap().to_owned()
 }
 
-fn client() -> Client {
+pub fn client() -> Client {
     Client::builder().redirect(Policy::none()).no_proxy().build().unwrap()
 }
 
 impl<'a> Reader<'a> {
     /// Logs in at the provider, in these groups.
     pub async fn new(site: &'a OidcInbox, name: &str, groups: &[&str]) -> Self {
-        let session = cookie(&Self::logs_in(site, name, &json!({ "groups": groups })).await);
+        Self::with_claims(site, name, &json!({ "groups": groups })).await
+    }
+
+    /// Logs in as `corp:NAME`, with these changes to the ID token.
+    pub async fn with_claims(site: &'a OidcInbox, name: &str, claims: &Value) -> Self {
+        let session = cookie(&Self::logs_in(site, name, claims).await);
         Self { site, client: client(), session, principal: format!("corp:{name}") }
     }
 
@@ -72,7 +77,13 @@ impl<'a> Reader<'a> {
         let started = see(&site.url(login), "").await;
         let provider = format!("{}&name={name}", text(&started, &header::LOCATION));
         let back = see(&provider, "").await;
-        see(text(&back, &header::LOCATION), &cookie(&started)).await
+        let finished = see(text(&back, &header::LOCATION), &cookie(&started)).await;
+        match finished.headers().get(header::LOCATION).map(|it| it.to_str().unwrap()) {
+            Some(path) if path.starts_with("/no-access") => {
+                see(&site.url(path), &cookie(&finished)).await
+            }
+            Some(_) | None => finished,
+        }
     }
 
     /// Sends a request with the session's cookie. A form gets the name that its page would have.

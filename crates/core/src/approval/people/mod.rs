@@ -22,6 +22,7 @@ pub use crate::model::actor::{Actor, ClaimedNames, Person};
 
 mod claimed_names;
 mod disjoint_sets;
+pub mod filter;
 mod index;
 mod name;
 mod pattern;

@@ -132,6 +132,14 @@ impl Row {
         self.if_late(self.card.summary.consume_time?)
     }
 
+    /// Who reported the result in place of the requester.
+    pub(crate) fn settled_by(&self) -> Option<display::Actor> {
+        let summary = &self.card.summary;
+        let report = summary.follow_up.as_ref().filter(|it| it.actor != summary.consumed_by)?;
+        let actor = display::Actor::of(summary, &report.actor, &report.actor_alias);
+        if actor.is_empty() { None } else { Some(actor) }
+    }
+
     fn if_late(&self, time: Timestamp) -> Option<Timestamp> {
         let delay_seconds = time.seconds - self.card.request_time().seconds;
         if delay_seconds > LATE_SECONDS { Some(time) } else { None }
