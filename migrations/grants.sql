@@ -59,7 +59,7 @@ GRANT SELECT, INSERT, UPDATE (parent_id, display_name, tags, is_deleted, replay_
 -- Stops are never deleted. The service can resume one, together with an event.
 GRANT SELECT,
     INSERT (id, namespace, workspace_id, requester, aliases, reason, stopped_by, stopped_by_alias,
-        stop_time, is_merged),
+        stop_time, is_merged, people),
     UPDATE (resume_time, is_swept)
     ON approval_authority.stops TO approval_authority_service;
 GRANT SELECT ON approval_authority.stop_changes TO approval_authority_service;

@@ -186,6 +186,7 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<Stop> 
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
         aliases: Vec::new(),
+        people: Vec::new(),
         users: Vec::new(),
         reason: Text::parse("the namespace was erased, and cannot be resumed")
             .map_err(anyhow::Error::msg)?,

@@ -4,12 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{
-        ApprovalView, State,
-        people::{People, target::Target},
-        stop::Stop,
-        stop_match::StopMatch,
-    },
+    approval::{ApprovalView, State, people::People, stop::Stop, stop_match::StopMatch},
     error::Error,
 };
 use approval_display::{MAX_COUNTED_APPROVALS, workspace_names::suggest_ids};
@@ -136,8 +131,8 @@ async fn count(store: &Store, stops: &mut [Stop], people: &People) -> Result<Imp
     let mut open = BTreeSet::new();
     let mut cancelled = BTreeSet::new();
     for stop in stops {
-        if let Some(name) = &stop.requester {
-            stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
+        if stop.requester.is_some() {
+            stop.users = store.users_of_aliases(&stop.aliases).await?;
         }
 
         let mut pages = store.open_requesters(&stop.namespace, Selection::of_stop(stop));

@@ -11,9 +11,7 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{
-        ApprovalView, CancelCause, people::target::Target, stop::Stop, stop_match::StopMatch,
-    },
+    approval::{ApprovalView, CancelCause, stop::Stop, stop_match::StopMatch},
     error::Error,
 };
 use approval_display::{stop_input::StopInput, stop_warning};
@@ -96,10 +94,7 @@ impl ApprovalService {
     ) -> Result<Stop, Error> {
         let stop = stop.by(caller);
         let scope = self.check_scope(caller, Rpc::Stop, &stop).await?;
-        let people = caller.policy().people();
-        let aliases =
-            stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
-        let stop = Stop { aliases, reason, ..stop };
+        let stop = Stop { reason, ..stop };
 
         let store = self.store.of(caller);
         let stop = commit(&store, &stop.namespace, caller, || async {

@@ -41,6 +41,7 @@ impl NewStop {
             workspace_id,
             requester,
             aliases: Vec::new(),
+            people: Vec::new(),
             users: Vec::new(),
             reason: Text::empty(),
             stopped_by: caller.principal().clone(),
@@ -49,5 +50,6 @@ impl NewStop {
             is_resumed: false,
             is_merged: false,
         }
+        .with_names_from(caller.policy().people())
     }
 }

@@ -96,6 +96,7 @@ pub fn stop_of_everything() -> Stop {
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
         aliases: Vec::new(),
+        people: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: principal("alice"),

@@ -53,8 +53,24 @@ impl Stop {
     ) -> bool {
         self.requester.as_ref().is_none_or(|name| {
             self.users.contains(&requester.principal)
-                || Target::new(name, people).reaches(requester, on_behalf_of)
+                || self.target(name, people).reaches(requester, on_behalf_of)
         })
+    }
+
+    /// Its name, with the other names that the policy has for it now, or had at the stop's time.
+    fn target(&self, name: &OnBehalfOf, people: &People) -> Target {
+        let written = Target::written(name);
+        let mut listed = written.people_in(people);
+        listed.retain(|person| !self.people.contains(person));
+        written.with_names_of(listed.into_iter().chain(&self.people))
+    }
+
+    /// A new stop with the [`aliases`](Self::aliases) and [`people`](Self::people) of its name.
+    #[must_use]
+    pub fn with_names_from(self, people: &People) -> Self {
+        let Some(name) = &self.requester else { return self };
+        let listed = Target::written(name).people_in(people).into_iter().cloned().collect();
+        Self { aliases: Target::new(name, people).keys(), people: listed, ..self }
     }
 
     /// Whether it applies to the requester of an approval.
@@ -66,7 +82,11 @@ impl Stop {
     /// Whether it may name an actor. False positives are possible.
     fn may_name(&self, actor: &Actor, people: &People) -> bool {
         self.requester.as_ref().is_some_and(|name| {
-            people.may_mean(&significant_name(name), actor) || self.applies_to(actor, None, people)
+            let name = significant_name(name);
+            people.may_mean(&name, actor)
+                || self.applies_to(actor, None, people)
+                || !self.people.is_empty()
+                    && People::new(self.people.clone(), Vec::new()).may_mean(&name, actor)
         })
     }
 
@@ -160,6 +180,7 @@ mod tests {
             workspace_id: WorkspaceId::wildcard(),
             requester: OnBehalfOf::parse(requester).ok(),
             aliases: Vec::new(),
+            people: Vec::new(),
             users: Vec::new(),
             reason: Text::empty(),
             stopped_by: example_principal("admin"),
@@ -249,6 +270,30 @@ mod tests {
             assert!(!bars(&people, stopped, "k8s:system:sa:x"), "{stopped}");
         }
         assert!(bars(&people, "system:sa:x", "corp:8 kim"));
+    }
+
+    #[test]
+    fn stop_keeps_the_names_of_a_person_whom_the_policy_drops() {
+        let carol = Person {
+            name: Alias::parse("carol").unwrap(),
+            principals: vec![Principal::parse("corp:00u1").unwrap()],
+            aliases: vec![Alias::parse("cj@corp.example").unwrap()],
+        };
+        let stop = stop_of("carol").with_names_from(&People::new(vec![carol], Vec::new()));
+        let nobody = People::default();
+        let backend = Actor::example("backend");
+        let login = Actor::new(Principal::parse("corp:00u1").unwrap(), None);
+
+        for (name, expected) in [("cj@corp.example", true), ("kim@corp.example", false)] {
+            let name = OnBehalfOf::parse(name).unwrap();
+            assert_eq!(stop.applies_to(&backend, Some(&name), &nobody), expected, "{name}");
+        }
+        assert!(stop.applies_to(&login, None, &nobody));
+
+        for resumer in [login, Actor::example("cj")] {
+            assert_eq!(stop.check_resumer(Some(&resumer), &[], &nobody), Err(Error::OwnStop));
+        }
+        assert_eq!(stop.check_resumer(Some(&Actor::example("kim")), &[], &nobody), Ok(()));
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub const MAX_ACTIVE_STOPS: u32 = 1_000;
 #[derive(Clone, Debug, Default)]
 pub struct ExistingStops {
     /// The namespace's permanent stop, or else the principal's active stop with the same workspace
-    /// and requester. If several stops match, a stop with the same reason is preferred.
+    /// and requester. Among several, one with the same reason and people is preferred.
     pub similar: Option<Stop>,
     /// The principal's active stops in the namespace, including those that its moves created.
     pub active_count: u32,
@@ -45,7 +45,7 @@ impl ExistingStops {
                 Err(Error::stopped(&similar))
             }
             // The response to an earlier call may have been lost.
-            Some(similar) if similar.is_permanent() || similar.reason == new.reason => {
+            Some(similar) if similar.is_permanent() || is_repeat(new, &similar) => {
                 Ok(StopOutcome::Reuse(Box::new(similar)))
             }
             _ if !is_at_limit || new.is_permanent() => Ok(StopOutcome::Create),
@@ -55,6 +55,11 @@ impl ExistingStops {
             None => Ok(StopOutcome::Create),
         }
     }
+}
+
+/// A call is no repeat if the policy has gained names that the earlier stop would not keep.
+fn is_repeat(new: &Stop, similar: &Stop) -> bool {
+    similar.reason == new.reason && new.people.iter().all(|one| similar.people.contains(one))
 }
 
 /// Whether a resume must wait, because the stop's creator has too many unswept, resumed stops.

@@ -4,6 +4,8 @@ use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, Workspa
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::actor::Person;
+
 /// The wildcard for all workspaces of a namespace.
 pub const EVERYWHERE: &str = "*";
 
@@ -17,6 +19,9 @@ pub struct Stop {
     pub requester: Option<OnBehalfOf>,
     /// The lookup keys of that name, under the policy at the time of the stop.
     pub aliases: Vec<String>,
+    /// The entries of `[[people]]` that the name selected at the time of the stop. They stay
+    /// stopped if the policy drops them. Empty for a stop of version 0.2.0 or older.
+    pub people: Vec<Person>,
     /// The principals that have used this name as an alias. Their tokens may omit it.
     pub users: Vec<Principal>,
     pub reason: Text,

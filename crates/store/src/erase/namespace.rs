@@ -46,7 +46,7 @@ macro_rules! erase_stops {
     () => {
         "approval_authority.stops AS s
 SET stopped_by = 'erased:erased', stopped_by_alias = NULL, reason = '', aliases = '{}',
-    requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
+    people = NULL, requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
 WHERE s.namespace = $1 AND s.stopped_by <> 'erased:erased' AND s.resume_time IS NOT NULL"
     };
 }

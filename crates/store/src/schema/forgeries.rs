@@ -22,7 +22,7 @@ WHERE principal = ANY ($1::text[])";
 const REPLACE_STOP: &str = "\
 UPDATE /* replace_stop() */ approval_authority.stops AS s
 SET workspace_id = '*', requester = NULL, aliases = '{}', stopped_by = 'unknown:unknown',
-    stopped_by_alias = NULL, reason = 'replaces a stop that could not be read',
+    stopped_by_alias = NULL, people = NULL, reason = 'replaces a stop that could not be read',
     stop_time = approval_authority.clock()
 WHERE s.namespace = $1 AND s.id = $2";
 

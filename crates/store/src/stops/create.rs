@@ -12,7 +12,7 @@ use approval_core::{
 use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
 
-use super::{insert, read_stops};
+use super::{insert, people, read_stops};
 use crate::{Lease, Store, StoreError, client::rows::Columns, log::append::LockedLog};
 
 /// When the newest approval was requested, or the newest budget use was allowed. A stop must not be
@@ -62,7 +62,8 @@ WHERE s.namespace = $1 AND s.resume_time IS NULL AND (
     s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
     OR s.stopped_by = $2 AND s.workspace_id = $3 AND s.requester IS NOT DISTINCT FROM $4
 )
-ORDER BY s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff' DESC, s.reason = $5 DESC, s.stop_time
+ORDER BY s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff' DESC, s.reason = $5 DESC,
+    s.people IS NOT DISTINCT FROM $6::jsonb DESC, s.stop_time
 LIMIT 1"
 );
 
@@ -113,12 +114,13 @@ impl Store {
 }
 
 async fn read_existing(tx: &Lease, new: &Stop) -> Result<ExistingStops, StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 5] = [
+    let parameters: [&(dyn ToSql + Sync); 6] = [
         &new.namespace.as_str(),
         &new.stopped_by.as_str(),
         &new.workspace_id.as_str(),
         &new.requester.as_ref().map(OnBehalfOf::as_str),
         &new.reason.as_str(),
+        &people(new),
     ];
     let (mut similar, count) = tokio::try_join!(
         biased;

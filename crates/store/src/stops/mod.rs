@@ -4,12 +4,12 @@ use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, Workspa
 use approval_core::{
     approval::{
         Entry,
-        people::Actor,
+        people::{Actor, Person},
         stop::{Stop, StopEvent},
     },
     error::Error,
 };
-use tokio_postgres::types::ToSql;
+use tokio_postgres::types::{Json, ToSql};
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -30,7 +30,7 @@ macro_rules! stop {
     };
     ($reason:expr) => {
         concat!(
-            "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, ",
+            "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.people, ",
             $reason,
             " AS reason, s.stopped_by,
     s.stopped_by_alias, s.stop_time, s.resume_time IS NOT NULL AS is_resumed, s.is_merged,
@@ -69,7 +69,7 @@ macro_rules! stop_with_cut_reason {
 macro_rules! stop_row {
     () => {
         "s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
-        s.stopped_by_alias, s.stop_time, s.resume_time, s.is_swept, s.is_merged"
+        s.stopped_by_alias, s.stop_time, s.resume_time, s.is_swept, s.is_merged, s.people"
     };
 }
 
@@ -100,8 +100,8 @@ ORDER BY s.stop_time"
 const INSERT: &str = "\
 INSERT /* insert_stop() */ INTO approval_authority.stops (
     namespace, workspace_id, requester, reason, stopped_by, stopped_by_alias, id, aliases,
-    stop_time, is_merged)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
+    stop_time, is_merged, people)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 
 /// The approvals that a stop has cancelled. Searches the newest events, because servers start
 /// closing approvals as soon as a stop is active.
@@ -242,7 +242,7 @@ async fn read_stops(
 
 /// Stores an active stop. The same transaction must append its event.
 pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 10] = [
+    let parameters: [&(dyn ToSql + Sync); 11] = [
         &stop.namespace.as_str(),
         &stop.workspace_id.as_str(),
         &stop.requester.as_ref().map(OnBehalfOf::as_str),
@@ -253,9 +253,15 @@ pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
         &stop.aliases,
         &stop.stop_time,
         &stop.is_merged,
+        &people(stop),
     ];
     tx.rows(INSERT, &parameters).await?;
     Ok(())
+}
+
+/// The column `people`, which is null if there are none.
+fn people(stop: &Stop) -> Option<Json<&[Person]>> {
+    if stop.people.is_empty() { None } else { Some(Json(&stop.people)) }
 }
 
 pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {
@@ -265,6 +271,7 @@ pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {
         workspace_id: columns.parse("workspace_id", WorkspaceId::parse)?,
         requester: columns.get::<Option<&str>>("requester")?.map(OnBehalfOf::stored),
         aliases: columns.get("aliases")?,
+        people: columns.optional_json("people")?.unwrap_or_default(),
         reason: columns.parse("reason", Text::parse)?,
         stopped_by: columns.parse("stopped_by", Principal::parse)?,
         stopped_by_alias: columns.parse_optional("stopped_by_alias", Alias::parse)?,

@@ -141,7 +141,7 @@ const GRANTED: &str = "
     sessions.login_for INSERT; sessions.login_time INSERT; sessions.may_approve INSERT; sessions.passkey INSERT;
     sessions.principal INSERT; sessions.use_time INSERT; sessions.use_time UPDATE; stop_changes SELECT;
     stops SELECT; stops.aliases INSERT; stops.id INSERT; stops.is_merged INSERT; stops.is_swept UPDATE;
-    stops.namespace INSERT; stops.reason INSERT; stops.requester INSERT;
+    stops.namespace INSERT; stops.people INSERT; stops.reason INSERT; stops.requester INSERT;
     stops.resume_time UPDATE; stops.stop_time INSERT; stops.stopped_by INSERT;
     stops.stopped_by_alias INSERT; stops.workspace_id INSERT;
     tree_tiles INSERT; tree_tiles SELECT; tree_tiles.hashes UPDATE; trees INSERT; trees SELECT; trees.checkpoint UPDATE; trees.root UPDATE;

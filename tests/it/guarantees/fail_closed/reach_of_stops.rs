@@ -9,6 +9,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, assert_error, assert_stopped},
     requests::{delete_workspace, for_person, ungated},
+    server::{policy_text, tokens_text},
 };
 
 /// Asserts that both a gated and an ungated call are stopped. An empty `person` is nobody.
@@ -169,4 +170,20 @@ async fn stop_blocks_only_principals_that_its_name_can_match() {
         let stop_id = alice.stop("", maybe_sam).await.unwrap();
         assert_error(sam.resume(&stop_id).await, Code::PermissionDenied, "OWN_STOP");
     }
+}
+
+#[tokio::test]
+async fn stop_keeps_the_aliases_of_a_removed_person_also_after_a_move() {
+    let carol = "\n[[people]]\nname = 'carol'\naliases = ['cj@corp.example']\n";
+    let Fixture { server, backend, alice, admin, .. } =
+        Fixture::start_with(|server| server.policy(&(policy_text() + carol))).await;
+    admin.put_tree(&[("old", ""), ("new", ""), ("leaf", "old")]).await;
+    alice.stop("old", "carol").await.unwrap();
+
+    server.reload(&policy_text(), &tokens_text()).await;
+
+    assert_calls_are_stopped(&backend, "leaf", "cj@corp.example").await;
+    admin.put_workspace("leaf", "new").await.unwrap();
+    assert_calls_are_stopped(&backend, "leaf", "cj@corp.example").await;
+    assert_calls_are_not_stopped(&backend, "leaf", "kim@corp.example").await;
 }

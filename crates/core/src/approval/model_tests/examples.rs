@@ -61,6 +61,7 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
         aliases: Vec::new(),
+        people: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: example_principal("alice"),

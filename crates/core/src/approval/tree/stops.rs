@@ -4,7 +4,7 @@
 //! the move succeeds, and the workspace gets stops of its own.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
 };
 
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Change;
 use crate::{
-    approval::{stop::Stop, workspace::MovePaths},
+    approval::{people::Person, stop::Stop, workspace::MovePaths},
     error::Error,
 };
 
@@ -70,8 +70,14 @@ pub(super) fn carry_stops(
 
     let originals: Vec<&Stop> = escaped.into_values().flatten().collect();
     let merged = merge(&originals, change, now)?;
-    let for_everybody =
-        Stop { requester: None, aliases: Vec::new(), users: Vec::new(), is_merged: true, ..merged };
+    let for_everybody = Stop {
+        requester: None,
+        aliases: Vec::new(),
+        people: Vec::new(),
+        users: Vec::new(),
+        is_merged: true,
+        ..merged
+    };
     Ok(vec![CarriedStop(for_everybody)])
 }
 
@@ -92,7 +98,10 @@ fn by_requester<'a>(
 
 /// Whether the workspace's `own` stops of a requester make a copy of `originals` redundant.
 fn can_replace(own: &[&Stop], originals: &[&Stop]) -> bool {
-    aliases(originals).is_subset(&aliases(own)) && (has_merged(own) || !has_merged(originals))
+    let own_people = people(own);
+    aliases(originals).is_subset(&aliases(own))
+        && people(originals).iter().all(|person| own_people.contains(person))
+        && (has_merged(own) || !has_merged(originals))
 }
 
 fn has_merged(stops: &[&Stop]) -> bool {
@@ -102,6 +111,12 @@ fn has_merged(stops: &[&Stop]) -> bool {
 /// Stops of the same name have different aliases if the policy changed between them.
 fn aliases<'a>(stops: &[&'a Stop]) -> BTreeSet<&'a String> {
     stops.iter().flat_map(|stop| &stop.aliases).collect()
+}
+
+/// Like [`aliases`], for the entries of `[[people]]`.
+fn people<'a>(stops: &[&'a Stop]) -> Vec<&'a Person> {
+    let mut seen = HashSet::new();
+    stops.iter().flat_map(|stop| &stop.people).filter(|person| seen.insert(*person)).collect()
 }
 
 /// One stop of the moved workspace in place of `originals`, for the requester of the first. It
@@ -120,6 +135,7 @@ fn merge(originals: &[&Stop], change: &Change, now: Timestamp) -> Result<Stop, E
         workspace_id: change.id.clone(),
         requester: first.requester.clone(),
         aliases: aliases(originals).into_iter().cloned().collect(),
+        people: people(originals).into_iter().cloned().collect(),
         users: users.into_iter().cloned().collect(),
         reason: Text::parse(&reason).map_err(Error::internal)?,
         stopped_by: change.actor.clone(),

@@ -10,6 +10,7 @@ fn active(stop_time: Timestamp) -> Stop {
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
         aliases: Vec::new(),
+        people: Vec::new(),
         users: Vec::new(),
         reason: Text::parse("Incident").unwrap(),
         stopped_by: example_principal("alice"),

@@ -1,10 +1,10 @@
 //! Changes during and after a stop.
 
-use approval_api::names::{Namespace, OnBehalfOf, Text};
+use approval_api::names::{Alias, Namespace, OnBehalfOf, Text};
 use uuid::Uuid;
 
 use super::*;
-use crate::approval::people::{Actor, People};
+use crate::approval::people::{Actor, People, Person};
 
 const EARLIER: Timestamp = Timestamp::constant(100, 0);
 const LATER: Timestamp = Timestamp::constant(200, 0);
@@ -16,6 +16,7 @@ fn active_stop(workspace_id: WorkspaceId) -> Stop {
         workspace_id,
         requester: None,
         aliases: Vec::new(),
+        people: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: example_principal("alice"),
@@ -110,6 +111,23 @@ fn only_a_merged_stop_of_the_workspace_replaces_a_merged_one() {
         assert_eq!(carried(&[stops, merged].concat()), []);
     }
     assert!(!carried(&[active_stop(id("staging")).into()])[0].is_merged);
+}
+
+#[test]
+fn carried_stop_keeps_the_people_of_its_originals() {
+    let sam = Person {
+        name: Alias::parse("sam").unwrap(),
+        principals: vec![example_principal("sjones")],
+        aliases: Vec::new(),
+    };
+    let without_people = stop_in_staging("sam", "sam");
+    let with_people = Arc::new(Stop { people: vec![sam], ..Stop::clone(&without_people) });
+    // The workspace's own stop of that name is no substitute.
+    let own = Arc::new(Stop { workspace_id: id("w1"), ..Stop::clone(&without_people) });
+
+    let copies = carried(&[without_people, with_people.clone(), with_people.clone(), own]);
+
+    assert_eq!(copies[0].people, with_people.people);
 }
 
 #[test]
