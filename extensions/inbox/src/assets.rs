@@ -7,9 +7,11 @@ use approval_api::digest::sha256_hex;
 use axum::{
     Extension,
     extract::Path,
-    http::{StatusCode, header},
+    http::header,
     response::{IntoResponse, Response},
 };
+
+use crate::view::layout::unknown_path;
 
 /// Marks a response that browsers may keep. All others get `no-store`.
 #[derive(Clone, Copy)]
@@ -69,7 +71,7 @@ pub(crate) fn path(name: &str) -> String {
 
 pub(crate) async fn serve(Path((hash, name)): Path<(String, String)>) -> Response {
     let Some(asset) = ASSETS.iter().find(|asset| asset.name == name) else {
-        return StatusCode::NOT_FOUND.into_response();
+        return unknown_path().into_response();
     };
     // During a rolling upgrade, the page can come from a server with other files. Ours are better
     // than none, but the browser must not keep them under that server's hash.

@@ -15,13 +15,14 @@ use crate::{
         admit, count_response,
     },
     assets,
-    auth::{callback, login, one_time_link, request_checks, terminal},
+    auth::{callback, login, no_access, one_time_link, request_checks, terminal},
     handler_pool::run_in_pool,
     pages::{
         self,
         export::{self, Format},
         passkeys, stop,
     },
+    view::layout::{unknown_path, wrong_method},
 };
 
 fn signed_in_routes() -> Vec<(RouteKind, &'static str, MethodRouter<Arc<Inbox>>)> {
@@ -30,6 +31,7 @@ fn signed_in_routes() -> Vec<(RouteKind, &'static str, MethodRouter<Arc<Inbox>>)
         (Page, "/approvals/{id}", get(pages::approval::page)),
         (Page, "/approvals/{id}/receipt", get(pages::receipt_download::download)),
         (Page, "/review", get(pages::review::page)),
+        (Page, pages::outcomes::PATH, get(pages::outcomes::page)),
         (Page, "/history", get(pages::history::page)),
         (Page, "/history.csv", export::route(Format::Csv)),
         (Page, "/history.json", export::route(Format::Json)),
@@ -57,6 +59,7 @@ fn anonymous_routes() -> Router<Arc<Inbox>> {
     Router::new()
         .route("/login", get(login::start_login).post(passkeys::sign_in))
         .route("/callback", get(callback::finish_login))
+        .route(no_access::PATH, get(no_access::page))
         .route("/open", get(one_time_link::open))
         .route("/terminal", get(terminal::start_login))
         .route("/token", post(terminal::issue_token))
@@ -79,6 +82,8 @@ pub(crate) fn router(inbox: Arc<Inbox>) -> Router {
         app = app.route(path, handler.route_layer(admission));
     }
 
+    let app =
+        app.fallback(async || unknown_path()).method_not_allowed_fallback(async || wrong_method());
     let app = request_checks::with_limits(app)
         .layer(from_fn_with_state(inbox.handler_pool.clone(), run_in_pool))
         .layer(from_fn_with_state(inbox.clone(), count_response))

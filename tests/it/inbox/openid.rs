@@ -84,7 +84,7 @@ async fn one_login_from_a_link_confirms_its_decision_even_after_cancelling() {
     let mut phone = Browser::new(PHONE).await;
     let site = Site::start(false).await;
 
-    phone.open(&site.request_url).await;
+    phone.open(&format!("{}?utm_source=mail", site.request_url)).await;
     phone.press("link", "Cancel").await;
     phone.see("Sign-in was refused").await;
     phone.press("link", "Try again").await;
@@ -114,4 +114,21 @@ async fn back_after_signing_out_prompts_although_the_provider_remembers_her() {
     // Only that one sign-in prompts.
     phone.run("await context.clearCookies({ name: 'session' })").await;
     phone.open_until(&site.request_url, "Wipe in w1").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn page_without_access_can_be_reloaded() {
+    let mut phone = Browser::new(PHONE).await;
+    let site = Site::start(false).await;
+    phone.open(&format!("http://{}/history", site.inbox)).await;
+    phone.run(&LOG_IN.replace("alice", "nobody")).await;
+    phone.press("button", "Continue").await;
+    phone.see("You are signed in as corp:nobody").await;
+
+    phone.run("await page.reload()").await;
+
+    phone.see("You are signed in as corp:nobody").await;
+    let address = format!("http://{}/no-access?next=%2Fhistory", site.inbox);
+    assert_eq!(phone.run("return page.url()").await, address);
 }

@@ -1,4 +1,5 @@
-// An OpenID provider (oidc-provider) that accepts every name and password. Everybody is an approver.
+// An OpenID provider (oidc-provider) that accepts every name and password.
+// All but "nobody" are approvers, and their address is only in the userinfo.
 // usage: provider.mjs NODE_MODULES SETTINGS     (as JSON)
 import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";
@@ -11,9 +12,12 @@ const provider = new Provider(issuer, {
   clients: [client],
   routes: { jwks: "/keys" },
   // Either a client must ask for the groups by name, or they come with a scope, and only in the userinfo.
-  claims: claimsParameter ? { groups: null } : { profile: ["groups"] },
+  claims: { email: ["email"], ...(claimsParameter ? { groups: null } : { profile: ["groups"] }) },
   features: { claimsParameter: { enabled: claimsParameter } },
-  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, groups: ["approvers"] }) }),
+  findAccount: (_, sub) => ({
+    accountId: sub,
+    claims: () => ({ sub, email: "a.smith@corp.example", groups: sub === "nobody" ? [] : ["approvers"] }),
+  }),
 });
 const { port, hostname } = new URL(issuer);
 provider.listen(port, hostname);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use approval_api::escape::Visible;
 use axum::{
     extract::State,
     http::{HeaderMap, StatusCode, header},
@@ -14,20 +13,18 @@ use serde::Deserialize;
 use super::{
     links::local_path,
     login::{SIGNED_OUT_COOKIE, login_problem},
-    oidc::LoggedIn,
+    oidc::{LoggedIn, describe_refusal},
     pending_login::PendingLogin,
     terminal,
 };
 use crate::{
     Inbox,
     form::{Query, Trimmed},
-    view::layout::{Problem, add_cookies, redirect},
+    view::layout::{Problem, add_cookies, redirect, redirect_with_cookies},
 };
 
 /// Tolerated difference between the provider's clock and ours.
 const CLOCK_LEEWAY: SignedDuration = SignedDuration::from_secs(30);
-
-const MAX_DESCRIPTION_CHARS: usize = 500;
 
 /// The provider's response (RFC 6749, sections 4.1.2 and 4.1.2.1).
 #[derive(Default, Deserialize)]
@@ -62,6 +59,11 @@ pub(crate) async fn finish_login(
         return Err(refusal(&query, &pending));
     }
 
+    // The provider usually has a session by now, so starting over prompts nobody.
+    if pending.has_expired(Timestamp::now()) {
+        return Ok(redirect_with_cookies(&pending.retry_path(), &[inbox.forget_login(&pending)]));
+    }
+
     if let Some((port, challenge)) = pending.terminal() {
         let page = terminal::page(provider, &query.code, port, challenge).await;
         return page.map_err(|failure| login_problem(&failure, pending.retry_path()));
@@ -79,12 +81,8 @@ pub(crate) async fn finish_login(
 }
 
 fn refusal(query: &CallbackQuery, pending: &PendingLogin<'_>) -> Problem {
-    let description: String = query.error_description.chars().take(MAX_DESCRIPTION_CHARS).collect();
-    let error = Visible(query.error.as_str());
-    let text = match description.as_str() {
-        "" => format!("The provider answered {error}."),
-        description => format!("The provider answered {error}: {}", Visible(description)),
-    };
+    let answer = describe_refusal(&query.error, &query.error_description);
+    let text = format!("The provider answered {answer}.");
     let problem = Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", text);
     Problem { next: ("Try again", pending.retry_path()), ..problem }
 }
@@ -103,9 +101,11 @@ async fn begin_session(
     // The provider may have redirected a user whose login there is old.
     let is_fresh = identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
 
+    let caller = inbox.sign_in.caller(identity.clone(), None, Timestamp::now());
+    let has_role = caller.is_ok_and(|caller| caller.has_any_role());
+
     let warning = if let Some(failure) = &userinfo_failure {
-        let caller = inbox.sign_in.caller(identity.clone(), None, Timestamp::now());
-        if !caller.is_ok_and(|caller| caller.has_any_role()) {
+        if !has_role {
             return Err(login_problem(failure, pending.retry_path()));
         }
         let effect = if identity.may_approve {
@@ -118,7 +118,7 @@ async fn begin_session(
             alternative: Some(("Try again", pending.retry_path())),
             ..Problem::new(StatusCode::OK, "Your groups could not be read", text)
         })
-    } else if pending.is_confirmation() && !is_fresh {
+    } else if has_role && pending.is_confirmation() && !is_fresh {
         let auth_time = identity.login_time.map(|time| time.to_string());
         tracing::warn!(auth_time, "the provider did not confirm a fresh login");
         Some(unconfirmed_login(identity.login_time))

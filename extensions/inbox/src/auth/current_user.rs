@@ -12,7 +12,7 @@ use approval_service::{
     },
     proto::{
         grpc_status,
-        links::{link, page_of},
+        links::{NAMESPACE, link, page_of},
     },
 };
 use axum::{
@@ -189,7 +189,8 @@ impl CurrentUser {
 
     /// The caller, with their login time only if they signed in for a page that `is_this` accepts.
     pub(crate) fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
-        let is_for_it = self.session.login_for.as_deref().is_some_and(is_this);
+        let page = self.session.login_for.as_deref().map(without_ignored_fields);
+        let is_for_it = page.as_deref().is_some_and(is_this);
         let login_time = if is_for_it { self.caller.login_time() } else { None };
         self.sign_in.logged_in_at(self.caller.clone(), login_time)
     }
@@ -265,6 +266,20 @@ impl CurrentUser {
     }
 }
 
+/// A page's address with only the fields that select what it shows. Mail and chat programs add
+/// others to a link, such as `utm_source`.
+fn without_ignored_fields(page: &str) -> String {
+    let (path, query) = page.split_once('?').unwrap_or((page, ""));
+    let default = Namespace::default_namespace();
+    let fields: Vec<_> = form_urlencoded::parse(query.as_bytes()).collect();
+    let mut fields: Vec<(&str, &str)> = fields.iter().map(|(name, it)| (&**name, &**it)).collect();
+    fields.retain(|field| match *field {
+        (NAMESPACE, namespace) => namespace != default.as_str(),
+        (name, _) => ["approval", "excluded", "stop"].contains(&name),
+    });
+    link(path, &default, &fields)
+}
+
 /// Whether `page` is the page of an approval, or a summary page that includes these approvals. The
 /// whole URL is compared, because ids can also appear in places where they have no effect.
 fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
@@ -279,6 +294,18 @@ fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_fields_that_select_something_tell_pages_apart() {
+        for (page, expected) in [
+            ("/approvals/1?utm_source=mail", "/approvals/1"),
+            ("/approvals/1?namespace=default", "/approvals/1"),
+            ("/resume?fbclid=7&namespace=acme&stop=1", "/resume?namespace=acme&stop=1"),
+            ("/review?approval=1&excluded=1&x", "/review?approval=1&excluded=1"),
+        ] {
+            assert_eq!(without_ignored_fields(page), expected);
+        }
+    }
 
     #[test]
     fn fresh_login_covers_one_approval_or_one_review_page() {

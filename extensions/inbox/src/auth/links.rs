@@ -6,8 +6,12 @@ const MAX_RETURN_PATH_BYTES: usize = 1_300;
 
 /// The sign-in link that returns to `back` afterwards.
 pub(crate) fn login_path(back: &str) -> String {
-    let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", back).finish();
-    format!("/login?{query}")
+    with_next("/login", back)
+}
+
+pub(super) fn with_next(path: &str, next: &str) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", next).finish();
+    format!("{path}?{query}")
 }
 
 /// The path that signs a person in again, for a decision that needs a fresh login.

@@ -1,6 +1,6 @@
 //! Signing in and out in a browser.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use askama::Template;
 use axum::{
@@ -10,6 +10,7 @@ use axum::{
 };
 use jiff::Timestamp;
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use super::{
     links::{local_path, login_path, renew_login_path},
@@ -31,6 +32,9 @@ pub(super) const SIGNED_OUT_COOKIE: &str = "signed-out";
 
 /// The longest that browsers keep a cookie (RFC 6265bis, section 5.5).
 const SIGNED_OUT_SECS: u64 = 400 * 24 * 60 * 60;
+
+/// Shorter than the timeout of all requests, whose page doesn't say that the session remains.
+const SIGN_OUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How people sign in.
 pub enum LoginMethod {
@@ -139,7 +143,14 @@ pub(crate) async fn logout(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    inbox.end_session(&headers).await?;
+    let ended = timeout(SIGN_OUT_TIMEOUT, inbox.end_session(&headers)).await;
+    if !matches!(ended, Ok(Ok(()))) {
+        let text = "Signing out failed, because the database is unavailable. Try again before you \
+                    leave this device.";
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        let problem = Problem::new(status, "You are still signed in", text);
+        return Err(Problem { next: ("Back to inbox", "/".to_owned()), ..problem });
+    }
 
     let mut cookies = vec![inbox.set_cookie(SESSION_COOKIE, "", 0)];
     if inbox.provider().is_ok() {

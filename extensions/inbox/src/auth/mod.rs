@@ -5,6 +5,7 @@ mod cookies;
 pub(super) mod current_user;
 pub(super) mod links;
 pub mod login;
+pub(super) mod no_access;
 pub mod oidc;
 pub mod one_time_link;
 pub mod passkeys;

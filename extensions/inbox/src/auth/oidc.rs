@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_api::text_file;
+use approval_api::{escape::Visible, text_file};
 use approval_core::error::Error;
 use approval_runtime::telemetry::outage::Outage;
 use approval_service::{
@@ -57,6 +57,11 @@ const ANY_LOGIN_AGE_SECS: &str = "31536000";
 
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
+const MAX_REFUSAL_CHARS: usize = 500;
+
+/// The minimum time between two log lines about refused codes. Anyone can submit a code.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
+
 /// An OpenID provider at which the page is a client.
 pub struct OidcProvider {
     /// The provider's name in `[auth.jwt]`.
@@ -75,6 +80,7 @@ pub struct OidcProvider {
     outage: Outage,
     /// Client secrets expire, and only people who try to log in would notice.
     secret_outage: Outage,
+    last_logged_refusal: parking_lot::Mutex<Option<Instant>>,
 }
 
 /// The provider's endpoints (OpenID Connect Discovery 1.0, section 3).
@@ -114,12 +120,14 @@ pub enum LoginError {
     Unreachable(String, String),
     #[error("{0} answered {1}")]
     Refused(String, String),
-    #[error("{provider} answered {status}: {code}")]
+    #[error("{provider} answered {status}: {}", describe_refusal(code, description))]
     ErrorCode {
         provider: String,
         status: StatusCode,
         /// Such as `invalid_client` or `invalid_grant` (RFC 6749, section 5.2).
         code: String,
+        /// Empty if the provider gave none.
+        description: String,
     },
     #[error("{0} answered {1}")]
     Status(String, StatusCode),
@@ -143,6 +151,24 @@ impl LoginError {
             _ => false,
         }
     }
+
+    /// Some providers quote the request in their description, and anybody can read the error.
+    fn hide(&mut self, secret: &str) {
+        if let Self::ErrorCode { description, .. } = self
+            && !secret.is_empty()
+        {
+            let encoded: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
+            *description = description.replace(secret, "[hidden]").replace(&encoded, "[hidden]");
+        }
+    }
+}
+
+/// A provider's `error` and `error_description`, shortened, and without control characters.
+pub(super) fn describe_refusal(code: &str, description: &str) -> String {
+    let text =
+        if description.is_empty() { code.to_owned() } else { format!("{code}: {description}") };
+    let text: String = text.trim_end_matches('.').chars().take(MAX_REFUSAL_CHARS).collect();
+    Visible(&text).to_string()
 }
 
 /// The PKCE challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login,
@@ -170,6 +196,7 @@ impl OidcProvider {
                 "oidc_client_secret",
                 "the client secret of the inbox page".into(),
             ),
+            last_logged_refusal: parking_lot::Mutex::default(),
         })
     }
 
@@ -238,8 +265,8 @@ impl OidcProvider {
             Err(refusal) if refusal.is_invalid_client() => {
                 self.secret_outage.record_refusal(refusal)
             }
-            // Anyone can submit an invalid code.
-            Err(_) => {}
+            // An invalid code is no outage, because anyone can submit one.
+            Err(refusal) => self.log_refusal(refusal),
         }
         let OidcTokens { id_token, access_token } = tokens?;
 
@@ -260,12 +287,13 @@ impl OidcProvider {
             || !identity.may_approve
             || !identity.claimed_names.has_address();
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
-            match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
+            match self.fetch::<Value>(self.client.get(url).bearer_auth(&token)).await {
                 Ok(userinfo) => {
                     let userinfo = userinfo.to_string();
-                    issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
+                    issuers.complete(&mut identity, &id_token, userinfo.as_bytes());
                 }
-                Err(failure) => {
+                Err(mut failure) => {
+                    failure.hide(&token);
                     tracing::warn!(%failure, "cannot read the userinfo of a login");
                     userinfo_failure = Some(failure);
                     // Without their address, the person could approve their own request.
@@ -276,6 +304,14 @@ impl OidcProvider {
         }
 
         Ok(LoggedIn { identity, token: id_token, userinfo_failure })
+    }
+
+    fn log_refusal(&self, refusal: &LoginError) {
+        let mut last = self.last_logged_refusal.lock();
+        if last.is_none_or(|time| time.elapsed() >= REFUSAL_LOG_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::info!(%refusal, "cannot redeem the code of a login");
+        }
     }
 
     /// Sends the token request (RFC 6749, section 4.1.3).
@@ -289,7 +325,12 @@ impl OidcProvider {
         let request = self.token_request(url, code, verifier, secret.as_deref())?;
         // The semaphore is never closed.
         let _permit = self.codes.acquire().await;
-        let json = self.send(request).await?;
+        let json = self.send(request).await.map_err(|mut refusal| {
+            for hidden in [secret.as_deref().unwrap_or_default(), code, verifier] {
+                refusal.hide(hidden);
+            }
+            refusal
+        })?;
         OidcTokens::parse(&json).map_err(|error| self.invalid_json(&error))
     }
 
@@ -404,8 +445,9 @@ impl OidcProvider {
         if !status.is_success() {
             let provider = self.name.clone();
             return Err(match serde_json::from_slice(&json) {
-                Ok(ErrorResponse { error: code }) => {
-                    LoginError::ErrorCode { provider, status, code }
+                Ok(ErrorResponse { error: code, error_description }) => {
+                    let description = error_description.as_str().unwrap_or_default().to_owned();
+                    LoginError::ErrorCode { provider, status, code, description }
                 }
                 Err(_) => LoginError::Status(provider, status),
             });
@@ -439,6 +481,9 @@ fn basic_credentials(client_id: &str, secret: &str) -> Result<HeaderValue, Login
 #[derive(Deserialize)]
 struct ErrorResponse {
     error: String,
+    /// Another type than a string must not hide the code.
+    #[serde(default)]
+    error_description: Value,
 }
 
 async fn body(mut response: Response) -> reqwest::Result<Vec<u8>> {
@@ -492,6 +537,7 @@ mod tests {
             codes: Semaphore::new(1),
             outage: Outage::of("oidc_provider", "the login".into()),
             secret_outage: Outage::of("oidc_client_secret", "the secret".into()),
+            last_logged_refusal: parking_lot::Mutex::default(),
         };
         provider.token_request(url.to_owned(), "a&b", "v", secret).unwrap().build().unwrap()
     }
@@ -527,11 +573,28 @@ mod tests {
     }
 
     #[test]
+    fn description_of_a_refusal_is_one_line_without_the_secret() {
+        let mut refusal = LoginError::ErrorCode {
+            provider: "corp".to_owned(),
+            status: StatusCode::BAD_REQUEST,
+            code: "invalid_client".to_owned(),
+            description: "Wrong secret a:b (a%3Ab).\nTrace 7".to_owned(),
+        };
+
+        refusal.hide("a:b");
+
+        let text = refusal.to_string();
+        assert!(text.contains("invalid_client: Wrong secret [hidden] ([hidden])."), "{text}");
+        assert!(text.ends_with("Trace 7") && !text.contains('\n'), "{text}");
+    }
+
+    #[test]
     fn rejected_secret_is_recognised_by_its_status_or_its_code() {
         let error = |status, code: &str| LoginError::ErrorCode {
             provider: "corp".to_owned(),
             status,
             code: code.to_owned(),
+            description: String::new(),
         };
         let rejected = error(StatusCode::UNAUTHORIZED, "unauthorized_client");
         assert!(rejected.is_invalid_client());

@@ -2,7 +2,7 @@
 //! what another began.
 
 use axum::http::HeaderMap;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::links::{login_again_path, renew_login_path};
 use crate::Inbox;
@@ -14,7 +14,10 @@ const LOGIN_COOKIE_PREFIX: &str = "login-";
 /// The maximum total size of these cookies. Servers and proxies limit the size of request headers.
 const MAX_LOGIN_COOKIE_BYTES: usize = 6_000;
 
-const LOGIN_TIMEOUT_SECS: u64 = 600;
+const LOGIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+
+/// The cookie outlives its login, so that a late one can start over and still return to its link.
+const LOGIN_COOKIE_SECS: u64 = 24 * 60 * 60;
 
 /// Ends the state of a login that is meant to confirm a decision.
 pub(super) const CONFIRMATION_SUFFIX: &str = "-confirm";
@@ -41,6 +44,10 @@ impl<'a> PendingLogin<'a> {
     pub(super) fn decoded_next(&self) -> String {
         let decoded = form_urlencoded::parse(self.next.as_bytes()).next();
         decoded.map(|(next, _)| next.into_owned()).unwrap_or_default()
+    }
+
+    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
+        now.duration_since(self.time) > LOGIN_TIMEOUT
     }
 
     pub(super) fn is_confirmation(&self) -> bool {
@@ -73,7 +80,7 @@ impl Inbox {
         let room = MAX_LOGIN_COOKIE_BYTES.saturating_sub(value.len());
 
         let mut cookies =
-            vec![self.set_cookie(&login_cookie_name(state), &value, LOGIN_TIMEOUT_SECS)];
+            vec![self.set_cookie(&login_cookie_name(state), &value, LOGIN_COOKIE_SECS)];
         cookies.extend(self.evict_old_logins(headers, room));
         cookies
     }

@@ -10,9 +10,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use super::links::{login_again_path, login_path};
+use super::links::login_path;
 use crate::{
-    Inbox,
     form::{RawFields, SIGNED_IN_FIELD},
     view::layout::{Layout, Problem, display_name},
 };
@@ -26,33 +25,6 @@ pub(crate) fn database_problem(failure: StoreError) -> Problem {
 
 pub(crate) fn database_response(failure: StoreError) -> Response {
     database_problem(failure).into_response()
-}
-
-impl Inbox {
-    /// The error page for a user without a role, who wanted the page `back`.
-    pub(crate) fn no_role(&self, caller: &Caller, back: &str) -> Problem {
-        let mut text = format!(
-            "You are signed in as {}, and the policy gives this name no role.",
-            caller.principal()
-        );
-        if let Some(alias) = caller.alias() {
-            text += &format!(" Your alias is {}.", Visible(alias.as_str()));
-        }
-        if let Some(why) = caller.missing_groups_reason() {
-            text += &format!(" Your sign-in has no groups: {why}.");
-        } else if let Some(groups) = grpc_status::groups_without_role(caller) {
-            text += &format!(" Your groups are {groups}.");
-        }
-        text += " Ask your administrator for a role.";
-
-        Problem {
-            layout: Box::new(Layout::without_links("You don't have access", caller)),
-            status: StatusCode::FORBIDDEN,
-            text,
-            next: ("Sign in with another account", login_again_path(back)),
-            alternative: self.group_update_link(back),
-        }
-    }
 }
 
 /// Refuses a form unless its page showed the name of the person who is signed in now. Tabs share

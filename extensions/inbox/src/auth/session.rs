@@ -78,7 +78,7 @@ impl Inbox {
     }
 
     /// Starts a session with a new key, and redirects to a page. `is_fresh` means that the person
-    /// has just logged in for this page.
+    /// has just logged in for this page. Somebody without a role gets no session, and is told so.
     pub(crate) async fn begin_session(
         &self,
         identity: Identity,
@@ -107,7 +107,7 @@ impl Inbox {
             && !next.starts_with("/approvals/")
         {
             tracing::info!(%principal, groups = groups.len(), no_groups = missing_groups_reason, "no role on the inbox page");
-            return Err(self.no_role(caller, next));
+            return Ok(self.redirect_to_no_access(caller, next));
         }
 
         let key = new_key();

@@ -84,11 +84,21 @@ pub(crate) async fn decide(
         }
     };
 
+    let is_signed = !signatures.is_empty();
     let results = record(&inbox, &caller, &user.namespace, &ids, verdicts, signatures).await;
 
     if results.iter().all(|result| matches!(result, Err(Error::LoginRequired))) {
         return not_confirmed(&inbox, &user, &ids, button.noun(), draft).await;
     }
+    // A passkey's response works once, so a reload must not submit the form again.
+    if is_signed
+        && ids.len() > 1
+        && results.iter().all(Result::is_ok)
+        && let Some(redirection) = outcomes::redirect_to_page(&user, &ids)
+    {
+        return Ok(redirection);
+    }
+
     let response = match (&ids[..], &results[..]) {
         ([id], [Err(error)]) => {
             let refused = RefusedForm { notice: refusal(&user, error), draft };

@@ -1,34 +1,45 @@
 //! Says what became of each decision of a form.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use approval_api::{
     digest::Context,
     escape::quoted,
     proto::{self, ApprovalState},
 };
-use approval_core::{approval::State, error::Error};
+use approval_core::{approval, error::Error};
 use approval_display::{
     self as display, context::rule_for, difference::differences, summary::Summary,
     workspace_names::title_with_label,
 };
 use approval_policy::title::workspace_label;
-use approval_service::proto::{convert, grpc_status, links::page_of, policy::presentation};
+use approval_service::proto::{
+    convert, grpc_status,
+    links::{link, page_of},
+    policy::presentation,
+};
 use askama::Template;
-use axum::{http::StatusCode, response::Response};
+use axum::{extract::State, http::StatusCode, response::Response};
+use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
+    form::Query,
     view::{
         approval::{card::as_of, status::own_approval_heading},
         controls::draft::Draft,
-        layout::{Layout, render},
+        layout::{Layout, Problem, redirect, render},
         list::queue::Queue,
         text,
     },
 };
+
+pub(crate) const PATH: &str = "/decided";
+
+/// The maximum number of requests in the address of [`page`]. Proxies accept 8 KB for it.
+const MAX_LINKED_REQUESTS: usize = 100;
 
 /// The maximum total size of the contexts that are compared. Further requests with equal titles
 /// are told apart by their ids.
@@ -70,7 +81,48 @@ impl DecisionOutcome {
     }
 }
 
-/// `results` has one entry for each id.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct OutcomesQuery {
+    #[serde(rename = "approval")]
+    approvals: Vec<Uuid>,
+}
+
+/// Redirects to [`page`]. `None` if there are too many requests for an address.
+pub(super) fn redirect_to_page(user: &CurrentUser, ids: &[Uuid]) -> Option<Response> {
+    if ids.len() > MAX_LINKED_REQUESTS {
+        return None;
+    }
+    let ids: Vec<String> = ids.iter().map(Uuid::to_string).collect();
+    let fields: Vec<(&str, &str)> = ids.iter().map(|id| ("approval", id.as_str())).collect();
+    Some(redirect(&link(PATH, &user.namespace, &fields)))
+}
+
+/// The outcomes at an address that can be reloaded. Anybody can make such a link, so the page
+/// checks that the person has decided each request.
+pub(crate) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    Query { query, .. }: Query<OutcomesQuery>,
+) -> Result<Response, Problem> {
+    if !(1..=MAX_LINKED_REQUESTS).contains(&query.approvals.len()) {
+        return Ok(redirect(&link("/", &user.namespace, &[])));
+    }
+
+    let own = user.caller.principal().as_str();
+    let mut outcomes = Vec::new();
+    for id in query.approvals {
+        let approval = read(&inbox, &user, id).await.map_err(|error| user.problem(&error))?;
+        // A denial also closes the other requests for its operation, which then have no verdict.
+        let is_recorded =
+            approval.closed_by == own || approval.verdicts.iter().any(|one| one.approver == own);
+        let refusal = (!is_recorded).then(|| "You have no decision on record here.".to_owned());
+        outcomes.push(outcome(&user, id, Some(approval), refusal));
+    }
+    Ok(render_outcomes(&inbox, &user, outcomes, Draft::default()).await)
+}
+
+/// The response to a form. `results` has one entry for each id.
 pub(super) async fn render_page(
     inbox: &Inbox,
     user: &CurrentUser,
@@ -82,39 +134,47 @@ pub(super) async fn render_page(
 
     let mut outcomes = Vec::new();
     for (&id, result) in ids.iter().zip(results) {
-        outcomes.push(outcome(inbox, user, id, result).await);
+        outcomes.push(match result {
+            Ok(approval) => outcome(user, id, Some(approval), None),
+            Err(error) => {
+                outcome(user, id, read(inbox, user, id).await.ok(), Some(refusal(user, &error)))
+            }
+        });
     }
+    render_outcomes(inbox, user, outcomes, draft).await
+}
+
+async fn render_outcomes(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    mut outcomes: Vec<DecisionOutcome>,
+    draft: Draft,
+) -> Response {
     outcomes.sort_by_key(|outcome| outcome.refusal.is_none());
     name_workspaces(inbox, user, &mut outcomes).await;
     tell_apart(inbox, user, &mut outcomes).await;
 
     let recorded = outcomes.iter().filter(|outcome| outcome.refusal.is_none()).count();
-    let layout = user.layout(format!("{recorded} of {} decisions recorded", ids.len()), "");
-    let unsent = if recorded < ids.len() { draft.place(&[]).1 } else { None };
+    let layout = user.layout(format!("{recorded} of {} decisions recorded", outcomes.len()), "");
+    let unsent = if recorded < outcomes.len() { draft.place(&[]).1 } else { None };
     let queue = inbox.queue(user).await;
     render(StatusCode::OK, &OutcomesPage { layout, outcomes, unsent, queue })
 }
 
-async fn outcome(
-    inbox: &Inbox,
+async fn read(inbox: &Inbox, user: &CurrentUser, id: Uuid) -> Result<proto::Approval, Error> {
+    let found = inbox.service.visible(&user.caller, &user.namespace, id).await?;
+    let summary = as_of(user.now, convert::summary(&found, user.caller.policy()), &found);
+    let message = convert::with_context(summary.clone(), &found).unwrap_or(summary);
+    Ok(without_large_context(message))
+}
+
+fn outcome(
     user: &CurrentUser,
     id: Uuid,
-    result: Result<proto::Approval, Error>,
+    approval: Option<proto::Approval>,
+    refusal: Option<String>,
 ) -> DecisionOutcome {
-    let CurrentUser { caller, namespace, now, .. } = user;
-    let (approval, refusal) = match result {
-        Ok(approval) => (Some(approval), None),
-        Err(error) => {
-            let found = inbox.service.visible(caller, namespace, id).await.ok();
-            let summary = found.map(|one| {
-                let summary = as_of(*now, convert::summary(&one, caller.policy()), &one);
-                let message = convert::with_context(summary.clone(), &one).unwrap_or(summary);
-                without_large_context(message)
-            });
-            (summary, Some(refusal(user, &error)))
-        }
-    };
-
+    let CurrentUser { namespace, now, .. } = user;
     let state = match &approval {
         Some(one) if refusal.is_none() && one.state() == ApprovalState::Pending => {
             own_approval_heading(one)
@@ -201,20 +261,20 @@ pub(super) fn without_large_context(mut approval: proto::Approval) -> proto::App
 /// Why a decision was not recorded, for the person who made it.
 pub(super) fn refusal(user: &CurrentUser, error: &Error) -> String {
     match error {
-        Error::NotPending(State::Expired) => {
+        Error::NotPending(approval::State::Expired) => {
             "This request has expired. Your decision was not recorded.".to_owned()
         }
-        Error::NotPending(State::Cancelled) | Error::NotApproved(State::Cancelled) => {
+        Error::NotPending(approval::State::Cancelled) | Error::NotApproved(approval::State::Cancelled) => {
             "This request was cancelled. Your decision was not recorded.".to_owned()
         }
-        Error::NotPending(State::Revoked) => {
+        Error::NotPending(approval::State::Revoked) => {
             "This request was revoked. Your decision was not recorded.".to_owned()
         }
-        Error::NotPending(State::Approved) => {
+        Error::NotPending(approval::State::Approved) => {
             "This request was already approved. Your decision was not recorded. To prevent the operation, revoke the approval."
                 .to_owned()
         }
-        Error::NotPending(State::Consumed) | Error::NotApproved(State::Consumed) => {
+        Error::NotPending(approval::State::Consumed) | Error::NotApproved(approval::State::Consumed) => {
             "The operation has already started. Your decision was not recorded.".to_owned()
         }
         Error::NotPending(_) | Error::NotApproved(_) => {

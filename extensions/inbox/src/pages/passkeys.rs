@@ -329,6 +329,10 @@ async fn check_answer(
         Ok((key, signatures)) => {
             Ok((inbox.sign_in.confirmed(caller, key.id, Timestamp::now()), signatures))
         }
+        // The first submission may have changed something.
+        Err(PasskeyError::ChallengeUsed) => Err("This passkey response was already used, so the \
+            form was not applied again. This page shows the current state."
+            .to_owned()),
         Err(error) => {
             if let PasskeyError::Database(failure) = &error {
                 failure.log("cannot check a passkey");

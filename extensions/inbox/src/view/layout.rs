@@ -14,6 +14,7 @@ use axum::{
     response::{Html, IntoResponse, Redirect, Response},
 };
 use jiff::Timestamp;
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{stops::Banner, text};
@@ -158,6 +159,20 @@ impl IntoResponse for Problem {
     }
 }
 
+/// The response for a path that has no route.
+pub(crate) fn unknown_path() -> Problem {
+    let text = "Check that you have the complete link.";
+    let problem = Problem::new(StatusCode::NOT_FOUND, "Page not found", text);
+    Problem { next: ("Back to inbox", "/".to_owned()), ..problem }
+}
+
+/// The response for a wrong method, which people get when they open the address of a form.
+pub(crate) fn wrong_method() -> Problem {
+    let text = "Opening this address changes nothing. Go back, and use the buttons on the page.";
+    let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, "This address has no page", text);
+    Problem { next: ("Back to inbox", "/".to_owned()), ..problem }
+}
+
 /// Marks a response after which the same form may be resubmitted.
 /// [`resubmit`](crate::pages::resubmit) shows the form.
 #[derive(Clone)]
@@ -165,7 +180,8 @@ pub(crate) struct Retry(pub(crate) Arc<Problem>);
 
 /// Redirects the browser to another page after a form. The browser fetches it with GET.
 pub(crate) fn redirect(path: &str) -> Response {
-    Redirect::to(path).into_response()
+    // A header takes only ASCII, and the page to return to after a login can be any text.
+    Redirect::to(&utf8_percent_encode(path, CONTROLS).to_string()).into_response()
 }
 
 pub(crate) fn redirect_with_cookies(path: &str, cookies: &[String]) -> Response {

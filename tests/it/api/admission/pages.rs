@@ -58,6 +58,7 @@ async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
         ("/approvals/{id}", None, Some(Pages), 200),
         ("/approvals/{id}/receipt", None, Some(Pages), 404),
         ("/review", None, Some(Pages), 303),
+        ("/decided", None, Some(Pages), 303),
         ("/history", None, Some(Pages), 200),
         ("/history.csv", None, Some(Pages), 200),
         ("/history.json", None, Some(Pages), 200),

@@ -173,6 +173,8 @@ async fn one_prompt_denies_a_group() {
     phone.start_denial("not tonight").await;
     phone.press("button", "Deny all 3").await;
     phone.see("3 of 3 decisions recorded").await;
+    phone.run("await page.reload()").await;
+    phone.see("3 of 3 decisions recorded").await;
     assert_eq!(site.count("used_challenges").await, 1);
 }
 

@@ -58,6 +58,7 @@ const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/approvals/{id}", "noor", "/approvals/{repeated}", 8),
     ("/approvals/{id}/receipt", "maria", "/approvals/{used}/receipt", 13),
     ("/review", "maria", "/review?approval={first}&approval={repeated}", 9),
+    ("/decided", "maria", "/decided?approval={first}&approval={repeated}", 7),
     ("/history", "maria", "/history", 4),
     ("/history", "noor", "/history", 5),
     ("/history.csv", "maria", "/history.csv", 4),

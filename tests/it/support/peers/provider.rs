@@ -75,7 +75,8 @@ impl Provider {
     fn take_failure(&self, path: &str) -> Option<Response> {
         let (_, status, error) =
             self.next_failure.lock().take_if(|(failing, ..)| *failing == path)?;
-        Some((status, json!({ "error": error }).to_string()).into_response())
+        let refusal = json!({ "error": error, "error_description": "Ask <b>the help desk</b>." });
+        Some((status, refusal.to_string()).into_response())
     }
 
     /// A token for the API with these claims, as a terminal has one.

@@ -207,15 +207,22 @@ impl Issuer {
     }
 
     /// Fills in claims that the ID token lacks from the provider's userinfo response.
-    fn complete(&self, identity: &mut Identity, userinfo: &JsonObject) -> Result<(), TokenError> {
+    fn complete(
+        &self,
+        identity: &mut Identity,
+        token: &Unverified,
+        userinfo: &JsonObject,
+    ) -> Result<(), TokenError> {
         // The response could describe a different user (OpenID Connect Core 1.0, section 5.3.2).
-        let is_theirs = userinfo.text("sub")? == Some(identity.principal.subject());
-        if !is_theirs || self.subject_claim != "sub" {
+        // The principal can come from another claim, so it is not compared.
+        let subject = token.claims.text("sub")?.ok_or_else(|| missing("sub"))?;
+        if userinfo.text("sub")? != Some(subject) {
             return Err(TokenError::Subject(
                 "sub".to_owned(),
                 "does not match the userinfo".into(),
             ));
         }
+
         if identity.missing_groups_reason.is_some()
             && let Ok(groups) = self.groups(userinfo)
         {
@@ -386,10 +393,14 @@ impl Issuers {
     }
 
     /// Adds the groups and the names from an issuer's userinfo, where the ID token lacks them.
-    pub fn complete(&self, identity: &mut Identity, issuer: &str, userinfo: &[u8]) {
-        let Some(known) = self.by_issuer.get(issuer) else { return };
-        let userinfo = JsonObject::parse(userinfo).map_err(TokenError::Malformed);
-        if let Err(why) = userinfo.and_then(|userinfo| known.complete(identity, &userinfo)) {
+    /// `identity` must come from [verifying](Self::verify_login) that token.
+    pub fn complete(&self, identity: &mut Identity, id_token: &str, userinfo: &[u8]) {
+        let completed = Unverified::parse(id_token).and_then(|token| {
+            let userinfo = JsonObject::parse(userinfo).map_err(TokenError::Malformed)?;
+            self.of(&token)?.complete(identity, &token, &userinfo)
+        });
+        if let Err(why) = completed {
+            let issuer = identity.principal.authenticator();
             tracing::warn!(issuer, %why, "ignored the userinfo of a login");
         }
     }
