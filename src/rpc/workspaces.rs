@@ -87,12 +87,11 @@ impl WorkspaceService {
     ) -> Result<proto::ListWorkspacesResponse, Error> {
         let token = mem::take(&mut request.page_token);
         let size = mem::take(&mut request.page_size);
-        // A 0.1.0 server ignores the filter, so tokens must not cover it.
-        let ids = mem::take(&mut request.workspace_ids);
         let tokens = PageTokens::new(&request);
         let (namespace, mut ids, size, after) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
-            let ids = fields.names("workspace_ids", &ids, |id| WorkspaceId::parse(id));
+            let ids =
+                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
             let size = fields.page_size(size);
             let after = fields.page_token(&token, &tokens, |id| {
                 WorkspaceId::parse(std::str::from_utf8(id).ok()?).ok()

@@ -18,7 +18,6 @@ mod hook_editors;
 mod hook_install;
 mod hook_session;
 mod identifying;
-mod old_server;
 mod policy;
 mod printing;
 mod reaching;

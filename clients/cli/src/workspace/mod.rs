@@ -261,9 +261,7 @@ impl Authority {
 
         let mut found = Vec::new();
         for chunk in valid.chunks(IDS_PER_CALL) {
-            // A 0.1.0 server ignores the filter, and lists all workspaces.
-            let listed = self.list_workspaces(chunk, usize::MAX).await?;
-            found.extend(listed.into_iter().filter(|workspace| chunk.contains(&workspace.id)));
+            found.extend(self.list_workspaces(chunk, usize::MAX).await?);
         }
         Ok(found)
     }

@@ -147,8 +147,7 @@ class Methods(ABC):
         self, *, namespace: str = "default", workspace_ids: Sequence[str] = (), page_size: int = 0, page_token: str = ""
     ) -> Listing[proto.Workspace, proto.ListWorkspacesResponse]:
         """The workspaces in order of id, without deleted ones. A root has an empty `parent_id`. A
-        page has 50 by default, and at most 500. `workspace_ids` selects up to 1,000 by id, but a
-        server of version 0.1.0 ignores it.
+        page has 50 by default, and at most 500. `workspace_ids` selects up to 1,000 by id.
         """
         request = build(
             proto.ListWorkspacesRequest,

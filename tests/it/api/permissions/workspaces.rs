@@ -85,7 +85,7 @@ async fn filter_by_id_refuses_an_invalid_id_and_more_than_1000() {
 
 /// During an upgrade, the previous page can come from a server that ignores the filter.
 #[tokio::test]
-async fn filter_by_id_accepts_the_page_token_of_an_unfiltered_list() {
+async fn filter_by_id_refuses_the_page_token_of_an_unfiltered_list() {
     let Fixture { mut admin, .. } = Fixture::new().await;
     admin.put_tree(&[("a", ""), ("b", ""), ("c", "")]).await;
     let unfiltered = ListWorkspacesRequest { page_size: 1, ..Default::default() };
@@ -96,10 +96,9 @@ async fn filter_by_id_accepts_the_page_token_of_an_unfiltered_list() {
         workspace_ids: vec!["a".to_owned(), "c".to_owned()],
         ..Default::default()
     };
-    let second = admin.workspaces.list_workspaces(request).await.unwrap().into_inner();
+    let second = admin.workspaces.list_workspaces(request).await;
 
-    let ids: Vec<_> = second.workspaces.into_iter().map(|workspace| workspace.id).collect();
-    assert_eq!(ids, ["c"]);
+    assert_eq!(second.unwrap_err().code(), Code::InvalidArgument);
 }
 
 /// An admin moves a workspace below another, so that its approvers can decide, and back again.
