@@ -24,6 +24,7 @@ use approval_engine::{
 use approval_runtime::{
     admin::Readiness,
     listener::{Listener, Tls},
+    restart::restart_on_panic,
 };
 use approval_store::Store;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -115,18 +116,33 @@ impl Server {
 
         let executor = Executor::new(store.clone());
         let call_limits = CallLimits::new(*limits, store.pool_size());
+        let store = store.clone();
+        let access = access.clone();
+        let jobs = BackgroundJobs::new(store.clone(), executor.clone(), settings.retention);
         let background = vec![
-            feed.clone().run().boxed(),
-            BackgroundJobs::new(store.clone(), executor.clone(), settings.retention).run().boxed(),
-            stops.clone().follow(executor.clone(), access.clone()).boxed(),
-            revoke_distrusted(store.clone(), executor.clone(), access.clone()).boxed(),
-            remove_roleless_passkeys(store.clone(), access.clone()).boxed(),
-            forget_unused_analyses(access.clone()).boxed(),
-            call_limits.unread().clone().close_overdue().boxed(),
+            restarting("the feed", feed.clone(), Feed::run),
+            restarting("periodic jobs", jobs, BackgroundJobs::run),
+            restarting(
+                "polling the stops",
+                (stops.clone(), executor.clone(), access.clone()),
+                |(stops, executor, access)| stops.follow(executor, access),
+            ),
+            restarting(
+                "revoking distrusted approvals",
+                (store.clone(), executor.clone(), access.clone()),
+                |(store, executor, access)| revoke_distrusted(store, executor, access),
+            ),
+            restarting("reviewing passkeys", (store.clone(), access.clone()), |(store, access)| {
+                remove_roleless_passkeys(store, access)
+            }),
+            restarting("forgetting analyses", access.clone(), forget_unused_analyses),
+            restarting("closing unread calls", call_limits.unread().clone(), |unread| {
+                unread.close_overdue()
+            }),
         ];
 
         let approvals = Arc::new(ApprovalService {
-            store: SharedStore::new(store.clone()),
+            store: SharedStore::new(store),
             limiter: call_limits.limiter.clone(),
             executor,
             feed,
@@ -138,7 +154,7 @@ impl Server {
             stop_matches: Default::default(),
         });
         let mut server = Self {
-            auth_layer: AuthLayer { access: access.clone(), call_limits, stops },
+            auth_layer: AuthLayer { access, call_limits, stops },
             settings,
             approvals: approvals.clone(),
             services: RoutesBuilder::default(),
@@ -184,10 +200,24 @@ impl Server {
         self.shutdown_tasks.push(task.boxed());
     }
 
-    /// Adds a task that runs with the server. It stops last, because calls in progress may need it,
-    /// and gets no time to finish.
-    pub fn add_background_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.background.push(task.boxed());
+    /// Adds a task that runs with the server, and begins again with a new clone of `state` after a
+    /// panic. It stops last, because calls in progress may need it, and gets no time to finish.
+    pub fn add_background_task<State, Task>(
+        &mut self,
+        name: &'static str,
+        state: State,
+        begin: fn(State) -> Task,
+    ) where
+        State: Clone + Send + Sync + 'static,
+        Task: Future<Output = ()> + Send + 'static,
+    {
+        self.background.push(restarting(name, state, begin));
+    }
+
+    /// Adds another listener, which stops with the background tasks. It owns its socket, so it
+    /// cannot be restarted, and must give each connection a task of its own.
+    pub fn add_listener(&mut self, serving: impl Future<Output = ()> + Send + 'static) {
+        self.background.push(serving.boxed());
     }
 
     /// The gRPC services that need a credential, each behind authentication.
@@ -250,6 +280,18 @@ impl Server {
         background.abort_all();
         drained
     }
+}
+
+fn restarting<State, Task>(
+    name: &'static str,
+    state: State,
+    begin: fn(State) -> Task,
+) -> BoxFuture<'static, ()>
+where
+    State: Clone + Send + Sync + 'static,
+    Task: Future<Output = ()> + Send + 'static,
+{
+    restart_on_panic(name, move || begin(state.clone())).boxed()
 }
 
 /// Adds health and reflection, which are open to all, and counts the calls of all services.

@@ -83,12 +83,7 @@ pub async fn start(settings: Settings, extensions: Extensions) -> Server {
 
     if let Some(inbox) = inbox {
         let sign_in = SignIn::new(access);
-        server.add_background_task(inbox::serve(
-            inbox,
-            server.approvals(),
-            sign_in,
-            store.logins(),
-        ));
+        server.add_listener(inbox::serve(inbox, server.approvals(), sign_in, store.logins()));
     }
     server
 }
@@ -114,7 +109,7 @@ fn add_proxy_checks(server: &mut Server, counts: TrafficCounts, proxy: Proxy) {
     );
     server.set_check_handler(forward_auth::handler(checks));
 
-    server.add_background_task(traffic.clone().run());
+    server.add_background_task("storing traffic counts", traffic.clone(), Traffic::run);
     server.add_shutdown_task(async move {
         // The counts are not worth a slow shutdown if the database is unavailable.
         let _ = tokio::time::timeout(LAST_COUNTS_TIMEOUT, traffic.store()).await;

@@ -4,20 +4,26 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt;
 
+use crate::telemetry::metrics::METRICS;
+
 /// The delay between a panic and the restart.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs work, and restarts it when it panics. Returns when the work does.
+/// Runs work, and restarts it when it panics. Returns when the work does. `name` labels the metric
+/// that counts the restarts.
 ///
 /// The work must not depend on state from before the panic: the background jobs and the feed read
 /// theirs from the database.
 pub async fn restart_on_panic<Work: Future>(name: &str, begin: impl Fn() -> Work) -> Work::Output {
+    // It starts at 0, so that a query for its increase sees the first restart.
+    let restarts = METRICS.task_restarts.with_label_values(&[name]);
     loop {
         match AssertUnwindSafe(begin()).catch_unwind().await {
             Ok(done) => return done,
             // The panic hook has already printed the message.
             Err(_) => tracing::error!(name, "a background task panicked; restarting it"),
         }
+        restarts.inc();
         tokio::time::sleep(RESTART_DELAY).await;
     }
 }
@@ -38,5 +44,6 @@ mod tests {
             turns.get()
         };
         assert_eq!(restart_on_panic("a test", work).await, 3);
+        assert_eq!(METRICS.task_restarts.with_label_values(&["a test"]).get(), 2);
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     expiry,
     listener::Tls,
     pem::certificates,
+    restart::restart_on_panic,
     telemetry::outage::failing,
     tls::{self, TlsConfig},
 };
@@ -34,42 +35,56 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// If the files are unreadable or invalid at the start.
 pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<Tls> {
-    let mut seen = PemFiles::read(&files).await;
+    let seen = PemFiles::read(&files).await;
     let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("{setting}: {why}"))?;
-    let (config, mut end) = first;
+    let (config, end) = first;
     let (sender, tls) = watch::channel(Arc::new(config));
 
     tokio::spawn(async move {
-        report_expiry(setting, end);
-        let mut last_report = Instant::now();
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if last_report.elapsed() >= expiry::REMINDER_INTERVAL {
+        restart_on_panic("reloading certificates", || {
+            follow(&files, setting, &sender, seen.clone(), end)
+        })
+        .await;
+    });
+    Ok(tls)
+}
+
+/// Polls the files for ever. `seen` is their last content, and `end` the certificate's expiry.
+async fn follow(
+    files: &TlsConfig,
+    setting: &str,
+    sender: &watch::Sender<Arc<rustls::ServerConfig>>,
+    mut seen: PemFiles,
+    mut end: Timestamp,
+) {
+    report_expiry(setting, end);
+    let mut last_report = Instant::now();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if last_report.elapsed() >= expiry::REMINDER_INTERVAL {
+            report_expiry(setting, end);
+            last_report = Instant::now();
+        }
+
+        let contents = PemFiles::read(files).await;
+        if contents == seen {
+            continue;
+        }
+
+        let parsed = contents.parse(end);
+        failing("certificate_reload").set(parsed.is_err().into());
+        match parsed {
+            Ok((config, its_end)) => {
+                sender.send_replace(Arc::new(config));
+                tracing::info!("reloaded the certificates");
+                end = its_end;
                 report_expiry(setting, end);
                 last_report = Instant::now();
             }
-
-            let contents = PemFiles::read(&files).await;
-            if contents == seen {
-                continue;
-            }
-
-            let parsed = contents.parse(end);
-            failing("certificate_reload").set(parsed.is_err().into());
-            match parsed {
-                Ok((config, its_end)) => {
-                    sender.send_replace(Arc::new(config));
-                    tracing::info!("reloaded the certificates");
-                    end = its_end;
-                    report_expiry(setting, end);
-                    last_report = Instant::now();
-                }
-                Err(why) => tracing::error!("{setting}: {why}; kept the old certificates"),
-            }
-            seen = contents;
+            Err(why) => tracing::error!("{setting}: {why}; kept the old certificates"),
         }
-    });
-    Ok(tls)
+        seen = contents;
+    }
 }
 
 fn report_expiry(setting: &str, end: Timestamp) {
@@ -77,7 +92,7 @@ fn report_expiry(setting: &str, end: Timestamp) {
 }
 
 /// The content of each file, or why it cannot be read.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 struct PemFiles {
     cert: Result<Vec<u8>, String>,
     key: Result<Vec<u8>, String>,

@@ -21,7 +21,7 @@
 
 use std::sync::Arc;
 
-use approval_runtime::http_server;
+use approval_runtime::{http_server, restart::restart_on_panic};
 use approval_service::{
     extension::{auth::SignIn, logins::Logins},
     rpc::ApprovalService,
@@ -110,7 +110,7 @@ pub async fn serve(
     let app = routes::router(inbox.clone());
     tokio::join!(
         http_server::serve(listener, app, HTTP_LIMITS),
-        inbox.slots.close_overdue(),
-        inbox.end_sessions_on_reloads(),
+        restart_on_panic("closing unread pages", || inbox.slots.close_overdue()),
+        restart_on_panic("ending sessions", || inbox.end_sessions_on_reloads()),
     );
 }

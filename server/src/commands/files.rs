@@ -22,11 +22,14 @@ use approval_policy::{
     file::{self, KnownNames},
     proxy_config::ProxyConfig,
 };
-use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
+use approval_runtime::{
+    restart::restart_on_panic,
+    telemetry::{metrics::METRICS, outage::failing},
+};
 use futures_util::future::join_all;
 use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::{mpsc, oneshot, watch},
+    signal::unix::{Signal, SignalKind, signal},
+    sync::{Mutex, mpsc, oneshot, watch},
     task::spawn_blocking,
     time::sleep,
 };
@@ -57,23 +60,17 @@ pub(super) struct CheckedFiles {
 /// the old ones atomically. Otherwise nothing changes.
 pub(super) fn access(
     config: &Config,
-    mut requests: mpsc::Receiver<ReloadRequest>,
+    requests: mpsc::Receiver<ReloadRequest>,
 ) -> Result<watch::Receiver<Arc<Access>>> {
     // Before the first read, so that no signal is missed.
-    let mut hangups = signal(SignalKind::hangup())?;
+    let hangups = signal(SignalKind::hangup())?;
     let files = AccessFiles::of(config, |_| true)?;
     let first = files.read()?;
     announce(&first);
     let (active, access) = watch::channel(Arc::new(first.access));
+    let triggers = Mutex::new((hangups, requests));
     tokio::spawn(async move {
-        loop {
-            // A signal that arrives during a reload causes another one.
-            tokio::select! {
-                Some(()) = hangups.recv() => reload_on_signal(&files, &active).await,
-                Some(request) = requests.recv() => reload_on_request(&files, &active, request).await,
-                else => break,
-            }
-        }
+        restart_on_panic("reloading", || reload_on_demand(&files, &active, &triggers)).await;
     });
     Ok(access)
 }
@@ -93,6 +90,22 @@ pub(super) fn read_policy(path: &Path) -> Result<Policy, FileErrors> {
 /// tokens file. Viewers know the policy's digest, but not the tokens' hashes.
 pub(super) fn fingerprint(policy: &Policy, key_digests: &str, tokens: &str) -> String {
     sha256_hex(format!("{}\0{key_digests}\0{tokens}", policy.digest()))
+}
+
+async fn reload_on_demand(
+    files: &AccessFiles,
+    active: &watch::Sender<Arc<Access>>,
+    triggers: &Mutex<(Signal, mpsc::Receiver<ReloadRequest>)>,
+) {
+    let (hangups, requests) = &mut *triggers.lock().await;
+    loop {
+        // A signal that arrives during a reload causes another one.
+        tokio::select! {
+            Some(()) = hangups.recv() => reload_on_signal(files, active).await,
+            Some(request) = requests.recv() => reload_on_request(files, active, request).await,
+            else => break,
+        }
+    }
 }
 
 async fn reload_on_signal(files: &AccessFiles, active: &watch::Sender<Arc<Access>>) {

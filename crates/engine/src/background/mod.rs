@@ -26,6 +26,7 @@ pub use roleless_passkeys::remove_roleless_passkeys;
 pub use shell_analyses::forget_unused_analyses;
 
 /// The periodic jobs that need only the database.
+#[derive(Clone)]
 pub struct BackgroundJobs {
     store: Store,
     executor: Executor,

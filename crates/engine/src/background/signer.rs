@@ -117,7 +117,10 @@ impl Signer {
     }
 
     /// Signs until it is dropped.
-    pub async fn run(mut self) {
+    pub async fn run(&mut self) {
+        // After a panic, the logs of the interrupted round are no longer marked.
+        self.changed.insert_all();
+
         let mut rounds = interval(INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_signed = Instant::now();

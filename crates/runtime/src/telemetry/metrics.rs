@@ -42,6 +42,8 @@ pub struct Metrics {
     pub lost_histories: IntCounter,
     pub history_change_time: IntGauge,
     pub log_lines_dropped: IntCounter,
+    /// Labelled with the task.
+    pub task_restarts: IntCounterVec,
     pub calls_handled: IntCounterVec,
     pub calls_seconds: HistogramVec,
     /// Labelled with `principal` or `server`, and with the limit's name.
@@ -164,6 +166,11 @@ impl Metrics {
             log_lines_dropped: register_int_counter!(
                 "approval_authority_log_lines_dropped_total",
                 "Lines of the log that were dropped, because stderr was stalled or not writable"
+            )?,
+            task_restarts: register_int_counter_vec!(
+                "approval_authority_task_restarts_total",
+                "Times that a background task was restarted after a panic, by task",
+                &["task"]
             )?,
             ready: register_int_gauge!(
                 "approval_authority_ready",

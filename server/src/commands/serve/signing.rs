@@ -3,7 +3,9 @@
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::selector::Selector;
 use approval_engine::background::signer::{Signer, SignerError};
+use approval_runtime::restart::restart_on_panic;
 use approval_store::Store;
+use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::DATABASE_RETRY_DELAY;
@@ -35,5 +37,8 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
         }
     }
 
-    Ok(AbortOnDropHandle::new(tokio::spawn(signer.run())))
+    let signer = Mutex::new(signer);
+    Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+        restart_on_panic("signing", || async { signer.lock().await.run().await }).await;
+    })))
 }

@@ -4,10 +4,10 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use approval_runtime::telemetry::outage::Outage;
+use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
 use reqwest::{Client, StatusCode, Url, header};
 use tokio::{
-    sync::{mpsc, oneshot, watch},
+    sync::{Mutex, mpsc, oneshot, watch},
     time::{Instant, sleep_until},
 };
 
@@ -75,7 +75,10 @@ impl RemoteKeys {
         let (refresh, refreshes) = mpsc::channel(1);
         let outage = Outage::of("jwks", format!("fetching the keys of the issuer {issuer}").into());
         let refresher = Refresher { issuer: issuer.to_owned(), client, url, policy, outage };
-        tokio::spawn(refresher.run(publish, key_misses, refreshes));
+        let triggers = Mutex::new((key_misses, refreshes));
+        tokio::spawn(async move {
+            restart_on_panic("fetching keys", || refresher.run(&publish, &triggers)).await;
+        });
         Ok(Self { cache, unknown_keys, refresh })
     }
 
@@ -126,17 +129,17 @@ struct Refresher {
 
 impl Refresher {
     async fn run(
-        self,
-        publish: watch::Sender<CachedKeys>,
-        mut key_misses: mpsc::Receiver<Done>,
-        mut refreshes: mpsc::Receiver<Done>,
+        &self,
+        publish: &watch::Sender<CachedKeys>,
+        triggers: &Mutex<(mpsc::Receiver<Done>, mpsc::Receiver<Done>)>,
     ) {
+        let (key_misses, refreshes) = &mut *triggers.lock().await;
         let mut last_miss_fetch: Option<Instant> = None;
         // The call that caused the next fetch.
         let mut waiting = None;
 
         loop {
-            let due = self.renew(&publish).await;
+            let due = self.renew(publish).await;
             // The calls that asked during this fetch share its result.
             drop(waiting.take());
             while key_misses.try_recv().is_ok() {}
