@@ -307,7 +307,9 @@ fn recount(approval: &Approval, people: &People, now: Timestamp) -> Option<Event
 
 /// Revokes an approval because too few of its verdicts count under the current policy.
 pub(super) fn revoke_uncounted(approval: &Approval, now: Timestamp) -> Event {
-    revoke_by(approval, None, None, now)
+    let reason = "too few of its approvals counted under this server's policy: an approver is \
+                  distrusted, lacks the role there, or is the same person as another; ask again";
+    revoke_by(approval, None, Text::parse(reason).ok().as_ref(), now)
 }
 
 pub(super) fn expire<A: HasStatus>(approval: &A, now: Timestamp) -> Event<A> {
