@@ -151,6 +151,14 @@ pub fn given_and_needed(approval: &Approval) -> (usize, usize) {
     (approval.verdicts.len().min(needed.saturating_sub(to_count(missing).max(1))), needed)
 }
 
+/// Why a request is still pending although its approvals are enough. `None` if they are not.
+pub fn why_unconfirmed(approval: &Approval) -> Option<&'static str> {
+    let why = "These approvals became enough only when the policy changed. Any approver can \
+               confirm them by approving now";
+    let is_complete = hints_if_waiting(approval)?.missing_approvers == 0;
+    if is_complete && !approval.verdicts.is_empty() { Some(why) } else { None }
+}
+
 fn count(approval: &Approval) -> Option<String> {
     match given_and_needed(approval) {
         (given, needed @ 2..) if is_waiting(approval) => {

@@ -9,6 +9,7 @@ use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, assert_error, binding},
+    program::Person,
     requests::{delete_workspace, mint_token},
     server::{ServerBuilder, policy_text, tokens_text},
 };
@@ -60,8 +61,24 @@ async fn approval_of_a_removed_approver_does_not_run() {
 
         let new_id = backend.require_pending(delete_workspace("w1")).await.id;
         assert_ne!(new_id, approved_id);
-        assert_eq!(backend.state(&approved_id).await, ApprovalState::Revoked);
+        let revoked = backend.get(&approved_id).await.unwrap();
+        assert_eq!(revoked.state(), ApprovalState::Revoked);
+        assert!(revoked.close_reason.contains("lacks the role there"), "{revoked:?}");
     }
+}
+
+#[tokio::test]
+async fn show_explains_a_quorum_that_a_returned_role_has_completed() {
+    let (Fixture { server, backend, alice, .. }, dave) = start().await;
+    let id = backend.require_pending(mint_token("w1")).await.id;
+    dave.approve(&id).await;
+    server.reload(&policy_text(), &tokens_with_dave(&[])).await;
+    alice.approve(&id).await;
+
+    server.reload(&policy_with_dave("root"), &tokens_with_dave(&[])).await;
+
+    let shown = Person::of("bob", server.address).runs(&["show", &id]).await;
+    assert!(shown.out.contains("became enough only when the policy changed"), "{shown:?}");
 }
 
 #[tokio::test]

@@ -318,6 +318,7 @@ impl Lines {
         let word = state.word;
         let rest = status_text(approval, &state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
+        self.add("note", display::quorum::why_unconfirmed(approval).unwrap_or_default());
         self.add("approvers", &display::quorum::can_be_approved_by(approval, quoted));
 
         // A result's evidence belongs directly below the result.
