@@ -147,7 +147,7 @@ mod tests {
     fn request(state: State, decided_after: Option<i64>) -> StatsRecord<'static> {
         let time = at("2026-12-02T23:59:59Z");
         let decide_time = decided_after.map(|seconds| time + SignedDuration::from_secs(seconds));
-        let status = Status { state, decide_time, result: None };
+        let status = Status { state, decide_time, result: None, is_cancelled_by_restore: false };
         StatsRecord { action: "deploy", time, status: Some(status) }
     }
 

@@ -72,7 +72,14 @@ fn status(approval: &Approval) -> Option<Status> {
         proto::OperationResult::Failed => Some(OperationResult::Failed),
         proto::OperationResult::Unknown => Some(OperationResult::Unknown),
     };
-    Some(Status { state, decide_time: timestamp(approval.decide_time), result })
+    let is_cancelled_by_restore =
+        approval.cancellation.iter().any(|it| it.cause() == proto::CancellationCause::Restore);
+    Some(Status {
+        state,
+        decide_time: timestamp(approval.decide_time),
+        result,
+        is_cancelled_by_restore,
+    })
 }
 
 fn timestamp(time: Option<ProtoTimestamp>) -> Option<Timestamp> {

@@ -36,7 +36,7 @@ pub fn label(category: Category) -> &'static str {
         Category::Used => "Approved and used",
         Category::NeverUsed => "Approved, never used",
         Category::Failed => "Used and failed",
-        Category::Unknown => "Used, result unknown",
+        Category::Unknown => "Result unknown",
         Category::Allowed => "Allowed by a budget",
     }
 }

@@ -7,6 +7,7 @@ use strum::{EnumString, IntoStaticStr, VariantArray};
 use crate::model::{
     UnknownName,
     approval::Approval,
+    cancellation::CancelCause,
     state::{OperationResult, State},
     unknown_name,
 };
@@ -18,12 +19,19 @@ pub struct Status {
     /// When it reached its quorum, or was denied.
     pub decide_time: Option<Timestamp>,
     pub result: Option<OperationResult>,
+    /// Whether a restore or a failover has cancelled it, and may have lost the record of its use.
+    pub is_cancelled_by_restore: bool,
 }
 
 impl Status {
     pub fn of(approval: &Approval) -> Self {
         let status = &approval.status;
-        Self { state: status.state, decide_time: status.decide_time, result: status.result }
+        Self {
+            state: status.state,
+            decide_time: status.decide_time,
+            result: status.result,
+            is_cancelled_by_restore: approval.cancellation() == Some(CancelCause::Restore),
+        }
     }
 }
 
@@ -46,11 +54,11 @@ pub enum Category {
     CancelledUndecided,
     Pending,
     Used,
-    /// Approved, and then expired, withdrawn, revoked or cancelled.
+    /// Approved, and then expired, withdrawn, revoked or cancelled, except by a restore.
     NeverUsed,
     /// Used, and reported as failed.
     Failed,
-    /// Used, and reported with an unknown result.
+    /// Used, and reported with an unknown result. Or approved, and then cancelled by a restore.
     Unknown,
     /// Allowed by a budget, without a request.
     Allowed,
@@ -87,7 +95,8 @@ impl Category {
             Self::WithdrawnUndecided => &[Withdrawn],
             Self::CancelledUndecided => &[Revoked, Cancelled],
             Self::Pending => &[Pending],
-            Self::Used | Self::Failed | Self::Unknown => &[Consumed],
+            Self::Used | Self::Failed => &[Consumed],
+            Self::Unknown => &[Consumed, Cancelled],
             Self::NeverUsed => &[Expired, Withdrawn, Revoked, Cancelled],
             Self::Allowed => &[],
         }
@@ -95,17 +104,19 @@ impl Category {
 
     /// Whether a record belongs to it. A budget use has no status.
     pub fn includes(self, status: Option<Status>) -> bool {
-        let Some(Status { state, decide_time, result }) = status else {
+        let Some(Status { state, decide_time, result, is_cancelled_by_restore }) = status else {
             return self == Self::Allowed;
         };
 
         self.states().contains(&state)
             && match self {
-                Self::Decided | Self::Approved | Self::NeverUsed => decide_time.is_some(),
+                Self::Decided | Self::Approved => decide_time.is_some(),
+                Self::NeverUsed => decide_time.is_some() && !is_cancelled_by_restore,
                 Self::ExpiredUndecided | Self::WithdrawnUndecided | Self::CancelledUndecided => {
                     decide_time.is_none()
                 }
                 Self::Failed => result == Some(OperationResult::Failed),
+                Self::Unknown if is_cancelled_by_restore => decide_time.is_some(),
                 Self::Unknown => result == Some(OperationResult::Unknown),
                 Self::Requests | Self::Denied | Self::Pending | Self::Used | Self::Allowed => true,
             }
@@ -138,7 +149,8 @@ mod tests {
             (State::Cancelled, false, "requests cancelled-undecided"),
         ] {
             let decide_time = is_decided.then_some(Timestamp::UNIX_EPOCH);
-            let status = Some(Status { state, decide_time, result: None });
+            let status =
+                Some(Status { state, decide_time, result: None, is_cancelled_by_restore: false });
 
             assert_eq!(categories(status), expected);
             assert_eq!(Category::OUTCOMES.iter().filter(|one| one.includes(status)).count(), 1);
@@ -153,7 +165,25 @@ mod tests {
             (OperationResult::Unknown, "requests decided approved used unknown"),
         ] {
             let decide_time = Some(Timestamp::UNIX_EPOCH);
-            let status = Status { state: State::Consumed, decide_time, result: Some(result) };
+            let status = Status {
+                state: State::Consumed,
+                decide_time,
+                result: Some(result),
+                is_cancelled_by_restore: false,
+            };
+
+            assert_eq!(categories(Some(status)), expected);
+        }
+    }
+
+    #[test]
+    fn approval_that_a_restore_cancelled_may_have_been_used() {
+        for (decide_time, expected) in [
+            (Some(Timestamp::UNIX_EPOCH), "requests decided approved unknown"),
+            (None, "requests cancelled-undecided"),
+        ] {
+            let state = State::Cancelled;
+            let status = Status { state, decide_time, result: None, is_cancelled_by_restore: true };
 
             assert_eq!(categories(Some(status)), expected);
         }

@@ -6,8 +6,9 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_api::names::{Action, Namespace, WorkspaceId};
-use approval_core::approval::{category::Status, period::Period};
+use approval_core::approval::{CancelCause, category::Status, period::Period};
 use jiff::Timestamp;
+use serde_json::Value;
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
@@ -23,7 +24,7 @@ macro_rules! listed {
     ($with_names:literal) => {
         concat!(
             "a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time,
-    a.consume_time, a.decide_time, a.result, ",
+    a.consume_time, a.decide_time, a.result, a.cancellation, ",
             columns::text_bytes!("a"),
             " AS text_bytes, CASE WHEN ",
             $with_names,
@@ -55,7 +56,7 @@ WHERE a.namespace = $1 AND a.id < $2 AND a.id >= $5 ORDER BY a.namespace DESC, a
 const OF_OPEN: &str = concat!(
     "\
 SELECT /* newest_open_approvals() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of,
-    a.create_time, a.consume_time, a.decide_time, a.result, a.text_bytes, a.names
+    a.create_time, a.consume_time, a.decide_time, a.result, a.cancellation, a.text_bytes, a.names
 FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5
@@ -75,7 +76,7 @@ ORDER BY a.id DESC"
 const OPEN_OF_WORKSPACES: &str = concat!(
     "\
 SELECT /* newest_open_approvals_of_workspaces() */ a.id, a.workspace_id, a.action, a.state,
-    a.on_behalf_of, a.create_time, a.consume_time, a.decide_time, a.result, a.text_bytes, a.names
+    a.on_behalf_of, a.create_time, a.consume_time, a.decide_time, a.result, a.cancellation, a.text_bytes, a.names
 FROM (
     SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
@@ -112,7 +113,7 @@ WITH /* newest_approvals_of_workspaces() */ heads AS MATERIALIZED (
     ) AS id
 )
 SELECT c.id, c.workspace_id, c.action, c.state, c.on_behalf_of, c.create_time, c.consume_time,
-    c.decide_time, c.result, c.text_bytes, c.names
+    c.decide_time, c.result, c.cancellation, c.text_bytes, c.names
 FROM heads AS h
 CROSS JOIN oldest AS o
 CROSS JOIN LATERAL (
@@ -129,7 +130,7 @@ ORDER BY c.id DESC LIMIT $3"
 const RAN_IN: &str = concat!(
     "\
 SELECT /* newest_that_ran() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of,
-    a.create_time, a.consume_time, a.decide_time, a.result, a.text_bytes, a.names
+    a.create_time, a.consume_time, a.decide_time, a.result, a.cancellation, a.text_bytes, a.names
 FROM (
     SELECT e.approval_id FROM (
         SELECT e.approval_id FROM approval_authority.events AS e
@@ -251,12 +252,15 @@ pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
     })
 }
 
-/// Reads the columns `state`, `decide_time` and `result`. `None` for a budget use.
+/// Reads the columns `state`, `decide_time`, `result` and `cancellation`. `None` for a budget use.
 pub(super) fn status(row: &Row) -> Result<Option<Status>, StoreError> {
     let columns = Columns::of(row);
     let Some(state) = columns.parse_optional("state", str::parse)? else { return Ok(None) };
+    let cancellation: Option<Value> = columns.optional_json("cancellation")?;
+    let cause = cancellation.as_ref().map(CancelCause::from_stored);
     Ok(Some(Status {
         state,
+        is_cancelled_by_restore: matches!(cause, Some(Ok(CancelCause::Restore))),
         decide_time: columns.get("decide_time")?,
         result: columns.parse_optional("result", str::parse)?,
     }))

@@ -40,18 +40,18 @@ SELECT /* stats() */ r.id, r.workspace_id, r.time,
         WHERE e.namespace = $1 AND e.revision BETWEEN r.revision AND r.revision
         ORDER BY e.namespace, e.revision LIMIT 1
     )) AS action,
-    r.state, r.decide_time, r.result
+    r.state, r.decide_time, r.result, r.cancellation
 FROM (
     (
         SELECT a.id, a.workspace_id, a.create_time AS time, a.action, NULL::bigint AS revision,
-            a.state, a.decide_time, a.result
+            a.state, a.decide_time, a.result, a.cancellation
         FROM approval_authority.approvals AS a
         WHERE a.namespace = $1 AND a.id >= $2 AND a.id < $3
         ORDER BY a.namespace DESC, a.id DESC LIMIT $4
     )
     UNION ALL
     (
-        SELECT u.id, u.workspace_id, u.use_time, NULL, u.revision, NULL, NULL, NULL
+        SELECT u.id, u.workspace_id, u.use_time, NULL, u.revision, NULL, NULL, NULL, NULL
         FROM approval_authority.budget_uses AS u
         WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3
         ORDER BY u.namespace DESC, u.id DESC LIMIT $4

@@ -27,7 +27,7 @@ macro_rules! listed_uses {
             "
     u.id, e.workspace_id, e.budget_use ->> 'action' AS action, NULL::text AS state,
     e.event_time AS create_time, e.event_time AS consume_time,
-    NULL::timestamptz AS decide_time, NULL::text AS result,
+    NULL::timestamptz AS decide_time, NULL::text AS result, NULL::jsonb AS cancellation,
     octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0) AS text_bytes,
     coalesce(e.requester, '') AS on_behalf_of,
     CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END AS names
