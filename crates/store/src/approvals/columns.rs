@@ -321,8 +321,8 @@ pub(crate) fn after_event() -> String {
 /// The last run in the series of `approvals AS a`, if the approval is open and `shows_run` holds.
 /// It is read in the same statement as the approval, so that the two agree on whether it is stale.
 ///
-/// A second column, `restore_time`, has the time of the latest restore since that run. It is set
-/// only for a pending approval.
+/// A second column, `restore_time`, has the time of the latest restore since that run. Without a
+/// known run, it looks back 30 days from the request. It is set only for a pending approval.
 pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
     format!(
         "CASE WHEN a.series_hash IS NOT NULL AND {state} IN ('PENDING', 'APPROVED') THEN (
@@ -338,7 +338,7 @@ pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
         WHERE r.restore_time > coalesce((
             SELECT (s.last_run ->> 'time')::timestamptz FROM approval_authority.series AS s
             WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash
-        ), '-infinity')
+        ), a.create_time - interval '720 hours')
     ) END AS restore_time"
     )
 }

@@ -263,16 +263,32 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
 }
 
 #[tokio::test]
-async fn request_warns_of_a_restore_that_only_the_server_noticed() {
+async fn request_warns_of_a_failover() {
     let series = Series::with("").await;
     series.run(40).await;
 
-    let series = Series::on(series.database.restore_dump().await, "").await;
+    series.database.change_timeline().await;
 
     let status = series.request(41).await.series.unwrap();
     assert!(status.last_run.is_some() && status.restore_time.is_some(), "{status:?}");
     series.run(41).await;
     assert_eq!(series.request(43).await.series.and_then(|status| status.restore_time), None);
+}
+
+#[tokio::test]
+async fn series_without_a_known_run_warns_of_a_failover_for_30_days() {
+    let series = Series::with("").await;
+    series.database.change_timeline().await;
+
+    for (version, offset, warns) in
+        [(1, "0 days", true), (2, "29 days", true), (3, "31 days", false)]
+    {
+        series.database.set_clock_offset(offset).await;
+
+        let restore_time = series.request(version).await.series.and_then(|it| it.restore_time);
+
+        assert_eq!(restore_time.is_some(), warns, "{offset}");
+    }
 }
 
 #[tokio::test]
