@@ -53,6 +53,8 @@ evidence:
 newHistory: false
 # Set to true for one later upgrade, which ends the restore's stops instead of migrating.
 forceResume: false
+# Set to true for one upgrade after a move that lost nothing, with no server running. It only cancels the open approvals. docs/guides/managed-postgresql.md has the steps.
+moved: false
 
 # Additional Secrets, each mounted at /run/NAME, such as `inbox: approval-authority-inbox` for `client_secret_file = "/run/inbox/client-secret"`.
 secrets: {}

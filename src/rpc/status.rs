@@ -43,7 +43,7 @@ impl ApprovalService {
             groups: caller.groups().iter().map(ToString::to_string).collect(),
             expire_time: caller.expires().map(convert::timestamp),
             warnings: [
-                write_warnings(&store),
+                self.database_warnings(&caller),
                 history_warnings(&store),
                 warnings(&caller, &namespace),
             ]
@@ -63,6 +63,20 @@ impl ApprovalService {
         }
         caller.check_again()?;
         Ok(status)
+    }
+
+    /// Why requests and decisions fail although reads still work. It doesn't use the database.
+    pub fn database_warnings(&self, caller: &Caller) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if WRITE_OUTAGE.is_ongoing() {
+            let warning = "the database has run out of disk space, so requests and decisions \
+                           fail; ask the operator to free some. This warning ends with the next write";
+            warnings.push(warning.to_owned());
+        }
+        if let Err(loss) = self.store.of(caller).check_nothing_is_lost() {
+            warnings.push(loss.to_string());
+        }
+        warnings
     }
 
     /// The oldest stops that refuse the caller's requests, or that the caller may list. Returns at
@@ -137,20 +151,6 @@ fn names(selector: &Selector<impl ToString>) -> Vec<String> {
         Selector::All => vec!["*".to_owned()],
         Selector::Some(names) => names.iter().map(ToString::to_string).collect(),
     }
-}
-
-/// Why writes fail although reads, such as this call, still work.
-fn write_warnings(store: &Store) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if WRITE_OUTAGE.is_ongoing() {
-        let warning = "the database has run out of disk space, so requests and decisions fail; \
-                       ask the operator to free some. This warning ends with the next write";
-        warnings.push(warning.to_owned());
-    }
-    if store.needs_new_history() {
-        warnings.push(Error::NeedsNewHistory.to_string());
-    }
-    warnings
 }
 
 /// The changes of history that the database hides, and that would so leave used approvals open.

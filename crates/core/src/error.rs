@@ -238,6 +238,9 @@ errors! {
     /// A used approval may be open again, so every operation is refused.
     #[error("the database has lost commits, or its restore is unfinished; an operator must stop all servers, run `approval-authority migrate --new-history`, and finish the steps in docs/guides/restore.md")]
     NeedsNewHistory => Unavailable, "STORE_UNAVAILABLE";
+    /// A dump can lack hours of stops, uses and erasures, so every operation is refused.
+    #[error("the database was loaded from a dump or moved; after a restore, its owner must run `approval-authority migrate --new-history` and finish the steps in docs/guides/restore.md, or after a move that lost nothing, `approval-authority migrate --moved`")]
+    DatabaseRestored => Unavailable, "STORE_UNAVAILABLE";
     /// The database has no space left; nothing was decided.
     #[error("the database is out of disk space; this attempt changed nothing")]
     StoreFull => Unavailable, "STORE_FULL";

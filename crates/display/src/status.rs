@@ -71,6 +71,11 @@ pub fn state_with_expiry(approval: &Approval, left: String) -> StatusLine {
             "" => left,
             missing => format!("{missing}, {left}"),
         },
+        ApprovalState::Approved
+            if approval.reader_view.iter().any(|it| it.database_lost_commits) =>
+        {
+            "it may already have run, because the database has lost commits".to_owned()
+        }
         ApprovalState::Approved => match approval.policy_change() {
             PolicyChange::Unspecified => format!("it can run once, {left}"),
             PolicyChange::Stricter => {

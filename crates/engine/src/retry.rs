@@ -4,7 +4,13 @@ use approval_core::error::Error;
 
 /// Logs a failure of work that will be retried. The store has already logged its own failures.
 pub fn log_retry(error: &Error, work: &str) {
-    if !matches!(error, Error::StoreUnavailable | Error::StoreFull | Error::NeedsNewHistory) {
+    if !matches!(
+        error,
+        Error::StoreUnavailable
+            | Error::StoreFull
+            | Error::NeedsNewHistory
+            | Error::DatabaseRestored
+    ) {
         tracing::warn!(%error, "{work}");
     }
 }

@@ -60,6 +60,8 @@ pub enum StoreError {
     Unknown,
     /// The database has lost commits, or its restore is unfinished. Nothing was changed.
     NeedsNewHistory,
+    /// The database was loaded from a dump, and its owner has not said why. Nothing was changed.
+    Restored,
     /// The open approvals are from [an earlier history](crate::log::history), and must be cancelled
     /// first. For a batch that cancels them, that is done already. Nothing was changed.
     OtherHistory,
@@ -109,7 +111,7 @@ impl StoreError {
                 CONNECTION_OUTAGE.record_refusal(message)
             }
             Self::Unavailable { message, .. } => CONNECTION_OUTAGE.record_failure(message),
-            Self::NeedsNewHistory => CONNECTION_OUTAGE.record_refusal(self),
+            Self::NeedsNewHistory | Self::Restored => CONNECTION_OUTAGE.record_refusal(self),
             Self::Full(why) => WRITE_OUTAGE.record_refusal(why),
             failure => tracing::warn!(%failure, "{work}"),
         }
@@ -157,6 +159,7 @@ impl StoreError {
             | Self::TooLarge
             | Self::NoLog
             | Self::NeedsNewHistory
+            | Self::Restored
             | Self::OtherHistory
             | Self::NeedsNewerVersion { .. } => self,
         }
@@ -174,6 +177,7 @@ impl StoreError {
             | Self::TooLarge
             | Self::NoLog
             | Self::NeedsNewHistory
+            | Self::Restored
             | Self::OtherHistory
             | Self::NeedsNewerVersion { .. } => None,
         }
@@ -196,7 +200,8 @@ impl std::fmt::Display for StoreError {
             Self::TooLarge => f.write_str("the approvals are too large to read together"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NeedsNewHistory => write!(f, "{}", Error::NeedsNewHistory),
-            Self::OtherHistory => f.write_str("the database has failed over or was restored"),
+            Self::Restored => write!(f, "{}", Error::DatabaseRestored),
+            Self::OtherHistory => f.write_str("the database has failed over"),
             Self::NoLog => f.write_str("the namespace has no log"),
             Self::NeedsNewerVersion { revision } => write!(
                 f,
@@ -239,6 +244,7 @@ impl From<StoreError> for Error {
                 Self::StoreFull
             }
             StoreError::NeedsNewHistory => Self::NeedsNewHistory,
+            StoreError::Restored => Self::DatabaseRestored,
             StoreError::OtherHistory => Self::StoreUnavailable,
             StoreError::Unknown => Self::OutcomeUnknown,
             StoreError::Internal(_)

@@ -131,8 +131,11 @@ impl Logins {
         Ok(keys)
     }
 
-    /// Creates a session, and deletes those that have expired.
+    /// Creates a session, and deletes those that have expired. Fails while the database may have
+    /// lost the removal of a passkey.
     pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), StoreError> {
+        self.store.check_nothing_is_lost()?;
+
         let tx = self.store.begin_as_reader().await?;
         let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
         tx.execute_cached(DELETE_EXPIRED, &[&idle, &lifetime]).await?;

@@ -24,10 +24,12 @@ spec:
           image: {{ include "approval-authority.image" . }}
           {{- if and .Values.newHistory .Values.forceResume }}
           {{- fail "set newHistory and forceResume in separate upgrades, as docs/guides/restore.md describes" }}
+          {{- else if and .Values.moved (or .Values.newHistory .Values.forceResume) }}
+          {{- fail "moved is for a move that lost nothing; after a restore, set only newHistory" }}
           {{- else if .Values.forceResume }}
           args: [force-resume, --config, /dev/null, --restore, --reason, the restore is complete]
           {{- else }}
-          args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ end }}]
+          args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ else if .Values.moved }}, --moved{{ end }}]
           {{- end }}
           env:
             {{- include "approval-authority.database" . | nindent 12 }}

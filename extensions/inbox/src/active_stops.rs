@@ -40,7 +40,8 @@ impl Inbox {
 
         let mut lines = self.stop_lines(caller, namespace, stops).await;
         lines.sort_by_key(|line| line.matches_nobody);
-        Banner { lines, count, link: link("/stops", namespace, &[]) }
+        let warnings = self.service.database_warnings(caller);
+        Banner { warnings, lines, count, link: link("/stops", namespace, &[]) }
     }
 
     /// One line for each stop, in the same order.

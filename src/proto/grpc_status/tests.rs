@@ -77,6 +77,7 @@ examples! {
     WorkspaceCycle,
     StoreUnavailable,
     NeedsNewHistory,
+    DatabaseRestored,
     TimedOut,
     TimedOutAfterRequest,
     StoreFull,
@@ -253,6 +254,7 @@ fn errors_with_different_remedies_have_different_reasons() {
         vec![
             Error::StoreUnavailable,
             Error::NeedsNewHistory,
+            Error::DatabaseRestored,
             Error::TimedOut,
             Error::TimedOutAfterRequest,
         ],

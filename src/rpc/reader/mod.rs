@@ -54,6 +54,8 @@ pub struct Reader<'a> {
     /// The display names of the approvals' workspaces and their parents. A detailed reader has the
     /// names of all ancestors.
     names: HashMap<WorkspaceId, String>,
+    /// Whether the gate refuses everything, because the database may lack uses of approvals.
+    has_lost_commits: bool,
     /// How earlier requests ended, by the id of the pending request.
     history: HashMap<Uuid, Vec<Ending>>,
     /// The stops that have cancelled the approvals, by id. Empty unless they were asked for.
@@ -195,6 +197,7 @@ impl<'a> Reader<'a> {
             placements: facts.paths.placements,
             has_tree: facts.has_tree,
             names: facts.paths.names,
+            has_lost_commits: facts.has_lost_commits,
             history: facts.history,
             stops: HashMap::new(),
             compared: None,
@@ -331,6 +334,7 @@ impl<'a> Reader<'a> {
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
             possible_approvers: None,
+            database_lost_commits: self.has_lost_commits,
             stop: match approval.cancellation() {
                 Some(CancelCause::Stop(id)) => self.stops.get(&id.to_string()).cloned(),
                 _ => None,

@@ -20,6 +20,7 @@ mod http_requests;
 mod insights;
 mod large_contexts;
 mod long_requests;
+mod lost_commits;
 mod nginx;
 mod night;
 mod notices;

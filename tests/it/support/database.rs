@@ -121,7 +121,11 @@ impl Database {
 
     /// A database that was restored from a dump of this one.
     pub async fn restore_dump(&self) -> Self {
-        let restored = Self::empty().await;
+        self.dump_into(Self::empty().await).await
+    }
+
+    /// Loads a dump of this database into an empty one, and returns that.
+    pub async fn dump_into(&self, restored: Self) -> Self {
         let mut command = tokio::process::Command::new("sh");
         command.args(["-c", "\"$1/pg_dump\" -Fc -d \"$2\" | \"$1/pg_restore\" -e -d \"$3\"", "sh"]);
         command.arg(installation().bin()).args([&self.owner_url, &restored.owner_url]);

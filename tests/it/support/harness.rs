@@ -198,6 +198,26 @@ impl Caller {
         self.require_outcome(call, Outcome::Pending).await.approval.unwrap()
     }
 
+    /// Like [`Self::require_pending`], for a call behind so much work that it can time out on a
+    /// busy machine. It retries as a client does.
+    pub async fn require_pending_eventually(
+        &self,
+        call: RequireApprovalRequest,
+    ) -> proto::Approval {
+        let response =
+            until_some("the gate answers", async || match self.ask(call.clone()).await {
+                Err(status)
+                    if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) =>
+                {
+                    None
+                }
+                response => Some(response.unwrap()),
+            })
+            .await;
+        assert_eq!(response.outcome(), Outcome::Pending);
+        response.approval.unwrap()
+    }
+
     /// Like [`Self::require_pending`], for an action with no context. Returns the request's id.
     pub async fn require_pending_id(&self, workspace: &str, action: &str) -> String {
         self.require_pending(request(workspace, action)).await.id

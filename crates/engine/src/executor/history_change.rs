@@ -1,8 +1,11 @@
-//! Continues after a failover or a restored dump: cancels the open approvals, and then records the
+//! Continues after a failover or a move: cancels the open approvals, and then records the
 //! database's new history. No batch runs in between, on any server.
 
 use approval_core::{approval::ApprovalKey, error::Error};
-use approval_store::log::{MAX_LOGS_PER_TRANSACTION, history::HistoryChange};
+use approval_store::{
+    log::{MAX_LOGS_PER_TRANSACTION, history::HistoryChange},
+    schema::new_history::NewHistory,
+};
 use futures_util::future::{BoxFuture, join_all};
 
 use super::{Executor, Shared};
@@ -12,9 +15,21 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// If the database fails. The cancellations so far stay, so a later call continues the work.
+    /// [`Error::DatabaseRestored`] if it was loaded from a dump. Also if the database fails. The
+    /// cancellations so far stay, so a later call continues the work.
     pub async fn adopt_history(&self) -> Result<(), Error> {
         self.shared.adopt_history().await
+    }
+
+    /// Adopts the history of a database that has moved without a loss, and fails like
+    /// [`Self::adopt_history`].
+    pub async fn adopt_move(moved: NewHistory) -> Result<(), Error> {
+        let damaged = Self::new(moved.store.clone()).cancel_all_for_restore().await?;
+        if !moved.store.adopt_history(&damaged).await? {
+            return Err(Error::StoreUnavailable);
+        }
+        log_damaged(&damaged);
+        Ok(moved.end().await?)
     }
 
     /// Returns the approvals that cannot be cancelled although the database works.
@@ -46,7 +61,7 @@ impl Shared {
             let _guard = self.adopting_history.lock().await;
             let store = self.store.for_changed_history();
 
-            let cause = match store.history_change().await? {
+            match store.history_change().await? {
                 None => return Ok(()),
                 Some(HistoryChange::SynchronousFailover) => {
                     if store.adopt_timeline().await? {
@@ -54,18 +69,16 @@ impl Shared {
                     }
                     return Ok(());
                 }
-                Some(HistoryChange::Failover) => "has failed over, or was recovered from a backup",
-                Some(HistoryChange::Restore) => {
-                    "was restored from a dump, or moved to a new cluster"
-                }
-            };
+                Some(HistoryChange::Failover) => {}
+                Some(HistoryChange::Restore) => return Err(Error::DatabaseRestored),
+            }
 
             // Its own executor, because the batches of this one are waiting for us.
             let cancelled = Executor::new(store.clone()).cancel_all_for_restore().await;
             if let Ok(damaged) = &cancelled
                 && store.adopt_history(damaged).await?
             {
-                log_adoption(cause, damaged);
+                log_adoption(damaged);
                 return Ok(());
             }
 
@@ -78,12 +91,17 @@ impl Shared {
     }
 }
 
-fn log_adoption(cause: &str, damaged: &[ApprovalKey]) {
+fn log_adoption(damaged: &[ApprovalKey]) {
     tracing::warn!(
-        "the database {cause}, so all open requests were cancelled. If it has lost commits, it may \
-         also lack stops, denials and budget uses: then stop the servers, and run \
+        "the database has failed over, or was upgraded or recovered from a backup, so all open \
+         requests were cancelled. If it has lost commits, it may also lack stops, denials, budget \
+         uses and removals of passkeys: then stop the servers, and run \
          `approval-authority migrate --new-history`"
     );
+    log_damaged(damaged);
+}
+
+fn log_damaged(damaged: &[ApprovalKey]) {
     for (namespace, id) in damaged {
         tracing::warn!(%namespace, %id, "an approval could not be cancelled, but can no longer be used");
     }

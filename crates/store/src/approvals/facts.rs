@@ -40,6 +40,8 @@ pub struct Facts {
     pub paths: NamedPaths,
     /// See [`Store::has_tree`]. False if it was not asked for.
     pub has_tree: bool,
+    /// Whether [`Store::check_nothing_is_lost`] fails.
+    pub has_lost_commits: bool,
     /// See [`Store::history`].
     pub history: HashMap<Uuid, Vec<Ending>>,
     /// The request for the same workspace and action that was most recently approved or used. Once
@@ -83,6 +85,7 @@ impl Store {
         )?;
         lease.mark_healthy();
 
-        Ok(Facts { now, paths, has_tree, history, last_approved })
+        let has_lost_commits = self.check_nothing_is_lost().is_err();
+        Ok(Facts { now, paths, has_tree, has_lost_commits, history, last_approved })
     }
 }

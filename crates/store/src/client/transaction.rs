@@ -72,8 +72,8 @@ impl Store {
     }
 
     async fn writing_connection(&self) -> Result<Lease, StoreError> {
-        if self.needs_new_history() && !self.writes_new_history {
-            return Err(StoreError::NeedsNewHistory);
+        if !self.writes_new_history {
+            self.check_nothing_is_lost()?;
         }
         self.last_row_security_check()?;
 

@@ -5,6 +5,9 @@
 //! The table `history` identifies the history of the open approvals. Every batch compares it with
 //! the database's own, in the statement that reads the logs' heads. So the check costs no round
 //! trip, and no pooler can hide a failover from it. While the two differ, a batch may only cancel.
+//!
+//! A failover loses seconds, so the servers cancel and continue. A dump loses hours, with stops and
+//! erasures, so they refuse everything until the owner says whether it was a restore or a move.
 
 use approval_core::approval::ApprovalKey;
 use approval_runtime::telemetry::metrics::METRICS;
@@ -18,12 +21,15 @@ use crate::{
     client::rows::{Columns, column},
 };
 
-/// A table `h` with one row, for [`history_columns!`]. A missing row counts as another history.
+/// A table `h` with one row, for [`history_columns!`]. A missing row counts as a restore. Migration
+/// V5 explains `writer`.
 macro_rules! compared_history {
     () => {
         "(
-    SELECT (r.system_identifier, r.events_oid) IS DISTINCT FROM (c.system_identifier, c.events_oid)
-            AS is_other_database,
+    SELECT r.events_oid IS DISTINCT FROM c.events_oid
+            OR r.system_identifier IS DISTINCT FROM c.system_identifier
+                AND r.writer IS DISTINCT FROM r.xmin AS is_restored,
+        r.system_identifier IS DISTINCT FROM c.system_identifier AS is_other_cluster,
         r.timeline IS DISTINCT FROM c.timeline AS is_other_timeline,
         c.system_identifier IS NULL AS hides_cluster, c.timeline IS NULL AS hides_timeline,
         r.replay_cutoff, r.change_time
@@ -38,7 +44,7 @@ pub(crate) use compared_history;
 /// The columns of [`History`].
 macro_rules! history_columns {
     () => {
-        "h.is_other_database, h.is_other_timeline, h.hides_cluster, h.hides_timeline,
+        "h.is_restored, h.is_other_cluster, h.is_other_timeline, h.hides_cluster, h.hides_timeline,
     h.replay_cutoff, h.change_time"
     };
 }
@@ -51,8 +57,15 @@ const COMPARE: &str = concat!(
     compared_history!()
 );
 
-const ADOPT_HISTORY: &str = "\
-SELECT /* adopt_history() */ approval_authority.adopt_history($1, $2) AS is_adopted";
+/// A server adopts no dump, even one that has replaced the database during its cancellations.
+const ADOPT_HISTORY: &str = concat!(
+    "\
+SELECT /* adopt_history() */
+    CASE WHEN $3 OR NOT h.is_restored THEN approval_authority.adopt_history($1, $2) ELSE false END
+        AS is_adopted
+FROM ",
+    compared_history!()
+);
 
 const ADOPT_TIMELINE: &str = "\
 SELECT /* adopt_timeline() */ approval_authority.adopt_timeline() AS is_adopted";
@@ -63,9 +76,11 @@ pub enum HistoryChange {
     /// A standby was promoted, and the operator has promised that it was synchronous. Nothing is
     /// lost, so the open approvals stay valid.
     SynchronousFailover,
-    /// A standby was promoted, or a physical backup was recovered. Commits may be lost.
+    /// A standby was promoted, a physical backup was recovered, or `pg_upgrade` has made a new
+    /// cluster. Commits may be lost.
     Failover,
-    /// The data was loaded into another cluster or database. Commits may be lost.
+    /// A dump or logical replication has loaded the data. Only the schema's owner knows whether
+    /// commits are lost.
     Restore,
 }
 
@@ -94,8 +109,10 @@ impl History {
         columns: &Columns<'_>,
         is_failover_synchronous: bool,
     ) -> Result<Self, StoreError> {
-        let change = if columns.get("is_other_database")? {
+        let change = if columns.get("is_restored")? {
             Some(HistoryChange::Restore)
+        } else if columns.get("is_other_cluster")? {
+            Some(HistoryChange::Failover)
         } else if !columns.get::<bool>("is_other_timeline")? {
             None
         } else if is_failover_synchronous {
@@ -113,6 +130,10 @@ impl History {
             replay_cutoff: columns.get("replay_cutoff")?,
             change_time: columns.get("change_time")?,
         })
+    }
+
+    fn is_restored(&self) -> bool {
+        self.change == Some(HistoryChange::Restore)
     }
 
     /// Whether the open approvals are from an earlier history, and so must be cancelled.
@@ -135,9 +156,13 @@ impl PolledHistory {
     pub(crate) fn record(&self, history: History) {
         *self.last.lock() = history;
         METRICS.history_change_time.set(history.change_time.map_or(0, Timestamp::as_second));
-        if history.change.is_some() {
+        if history.change.is_some() && !history.is_restored() {
             self.changed.notify_one();
         }
+    }
+
+    pub(crate) fn is_restored(&self) -> bool {
+        self.last.lock().is_restored()
     }
 }
 
@@ -159,17 +184,21 @@ impl Store {
         self.expects_changed_history
     }
 
-    /// Fails with [`StoreError::OtherHistory`] unless this handle may change approvals in
-    /// `history`.
+    /// Fails with [`StoreError::Restored`] or [`StoreError::OtherHistory`] unless this handle may
+    /// change approvals in `history`.
     pub(crate) fn check_history_allows_writes(&self, history: History) -> Result<(), StoreError> {
-        if self.writes_new_history || history.is_changed() == self.expects_changed_history {
+        if self.writes_new_history {
+            Ok(())
+        } else if history.is_restored() {
+            Err(StoreError::Restored)
+        } else if history.is_changed() == self.expects_changed_history {
             Ok(())
         } else {
             Err(StoreError::OtherHistory)
         }
     }
 
-    /// Returns once a poll has found a change of history. Each poll finds it again until a server
+    /// Returns once a poll has found a failover. Each poll finds it again until a server
     /// has adopted it.
     pub async fn history_changed(&self) {
         self.polled_history.changed.notified().await;
@@ -194,11 +223,12 @@ impl Store {
     /// Records the database's history, which lets batches run again, and ends all earlier
     /// idempotency keys. The `damaged` approvals, which could not be cancelled, become unusable.
     ///
-    /// Returns `false` if any other approval is still open, or if another server was faster.
+    /// Returns `false` if any other approval is still open, if another server was faster, or if a
+    /// server's handle meets a [restore](HistoryChange::Restore).
     pub async fn adopt_history(&self, damaged: &[ApprovalKey]) -> Result<bool, StoreError> {
         let namespaces = column(damaged, |(namespace, _)| namespace.as_str());
         let ids = column(damaged, |(_, id)| *id);
-        self.adopt(ADOPT_HISTORY, &[&namespaces, &ids]).await
+        self.adopt(ADOPT_HISTORY, &[&namespaces, &ids, &self.writes_new_history]).await
     }
 
     /// Records the timeline after a [synchronous failover](HistoryChange::SynchronousFailover).

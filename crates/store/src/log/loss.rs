@@ -95,10 +95,22 @@ pub(super) fn missing_event_error() -> StoreError {
 }
 
 impl Store {
-    /// Whether this server must refuse every operation, because it has found a loss or the marker.
+    /// Whether this server has found a loss or the marker.
     pub fn needs_new_history(&self) -> bool {
         let state = self.losses.state.lock();
         state.has_found_loss || state.has_marker
+    }
+
+    /// Fails while this server must refuse every operation and every sign-in, because the database
+    /// may lack stops, removals or uses of approvals. It doesn't use the database.
+    pub fn check_nothing_is_lost(&self) -> Result<(), StoreError> {
+        if self.needs_new_history() {
+            Err(StoreError::NeedsNewHistory)
+        } else if self.polled_history.is_restored() {
+            Err(StoreError::Restored)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the last poll found the marker, so that a loss needs no further report.

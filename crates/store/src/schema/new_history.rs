@@ -1,4 +1,5 @@
-//! The marker and the lock of `restore` and `migrate --new-history`.
+//! The marker and the lock of `restore` and `migrate --new-history`. `migrate --moved` takes only
+//! the lock.
 //!
 //! A restored database is not safe until every namespace has a new history. The marker says that
 //! some have none yet: servers refuse to start and to write while it is there. It stays if the
@@ -108,6 +109,24 @@ impl Store {
     /// Marks the database. If a server is using it, this fails with [`StoreError::Busy`], which
     /// lists the servers' sessions.
     pub async fn begin_new_history(&self) -> Result<NewHistory, StoreError> {
+        let begun = self.exclude_servers().await?;
+        begun.store.change_mark(MARK).await?;
+        begun.store.change_mark(RECORD).await?;
+        Ok(begun)
+    }
+
+    /// Like [`Self::begin_new_history`], for data that has moved without a loss. It sets no marker,
+    /// because servers refuse the moved database anyway, and it leaves the budgets alone. Fails
+    /// with [`StoreError::NeedsNewHistory`] if the marker is there, which shows a loss.
+    pub async fn begin_move(&self) -> Result<NewHistory, StoreError> {
+        let begun = self.exclude_servers().await?;
+        if self.has_unfinished_history().await? {
+            return Err(StoreError::NeedsNewHistory);
+        }
+        Ok(begun)
+    }
+
+    async fn exclude_servers(&self) -> Result<NewHistory, StoreError> {
         let client = self.unpooled().await?;
         client.batch_execute(SET_LOCK_TIMEOUT).await?;
         let lock = format!("SELECT /* begin_new_history() */ pg_advisory_lock({SERVER_LOCK_KEY})");
@@ -123,10 +142,7 @@ impl Store {
             }
             locked => locked?,
         }
-        let store = Self { writes_new_history: true, ..self.clone() };
-        store.change_mark(MARK).await?;
-        store.change_mark(RECORD).await?;
-        Ok(NewHistory { store, client })
+        Ok(NewHistory { store: Self { writes_new_history: true, ..self.clone() }, client })
     }
 
     /// Whether `migrate --new-history` is under way or was interrupted. For the schema's owner.

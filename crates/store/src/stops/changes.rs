@@ -89,8 +89,8 @@ impl Store {
     /// the database has pruned that version, or lost it in a failover or a restore. A reason of
     /// more than 200 characters is cut, and ends with an ellipsis.
     ///
-    /// This is a server's poll, so it also fails if the database is read-only, has row-level
-    /// security or the marker of a new history, or lacks this server's latest commit.
+    /// This is a server's poll, so it also fails if the database is read-only, was restored,
+    /// has row-level security or the marker of a new history, or lacks this server's latest commit.
     pub async fn stop_changes(
         &self,
         since: Option<StopsVersion>,
@@ -107,6 +107,7 @@ impl Store {
         self.check_history(HistoryStatus::from_columns(&columns)?, expected.missing(&columns)?)
             .await?;
         self.polled_history.record(History::from_columns(&columns, self.is_failover_synchronous)?);
+        self.check_nothing_is_lost()?;
         Ok(changes)
     }
 

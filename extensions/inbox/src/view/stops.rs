@@ -9,9 +9,10 @@ use super::text::{self, Html};
 /// How many names a sentence lists before it counts the others.
 const MAX_LISTED_NAMES: usize = 3;
 
-/// The active stops at the top of every page.
+/// The database's warnings and the active stops, at the top of every page.
 #[derive(Clone, Default)]
 pub(crate) struct Banner {
+    pub(crate) warnings: Vec<String>,
     /// Only the first few.
     pub(crate) lines: Vec<StopLine>,
     pub(crate) count: usize,

@@ -23,6 +23,7 @@ use approval_runtime::{
     listener,
     logs::{self, LogFormat, ServerLog},
     process::{open_files, stop_signal},
+    restart::restart_on_panic,
     telemetry::{metrics::METRICS, outage::failing},
     tls_reload,
 };
@@ -30,6 +31,7 @@ use approval_service::{server::Settings, transport::limits::Limits};
 use approval_store::{
     Cause, Store, StoreError,
     client::pooler::SessionMode,
+    log::history::HistoryChange,
     postgres::{IfMissing, PrivateDatabase},
     schema::{
         SchemaStatus,
@@ -223,7 +225,10 @@ async fn prepare(
     reloads: mpsc::Receiver<ReloadRequest>,
 ) -> Result<(Settings, Extensions)> {
     let access = files::access(config, reloads)?;
-    tokio::spawn(expiry::follow_tokens(access.clone()));
+    let tokens = access.clone();
+    tokio::spawn(restart_on_panic("checking tokens", move || {
+        expiry::follow_tokens(tokens.clone())
+    }));
     let tls = match &config.server.tls {
         Some(files) => Some(tls_reload::watched(files.clone(), "server.tls").await?),
         None => None,
@@ -333,7 +338,8 @@ impl From<StoreError> for StartError {
     }
 }
 
-/// Checks the schema, and then the login. With `migrate`, it first applies missing migrations.
+/// Checks the schema, the login, and that the data was not restored. With `migrate`, it first
+/// applies missing migrations.
 async fn check_schema(store: &Store, migrate: bool) -> Result<(), StartError> {
     let status = match store.schema_status().await? {
         SchemaStatus::TooOld(needed) if migrate => {
@@ -352,7 +358,14 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<(), StartError> {
     };
 
     let problem = match status {
-        SchemaStatus::Compatible => return check_login(store).await,
+        SchemaStatus::Compatible => {
+            // First, because a pooler that loses prepared statements fails the next one obscurely.
+            check_login(store).await?;
+            if store.history_change().await? != Some(HistoryChange::Restore) {
+                return Ok(());
+            }
+            StoreError::Restored.into()
+        }
         SchemaStatus::TooOld(needed) => anyhow!(
             "the schema is missing migrations up to V{needed}: run `approval-authority migrate`"
         ),

@@ -1,5 +1,5 @@
-//! An approval can be used only in the history in which it was given. After a failover or a
-//! restored dump, the servers keep serving, but every open request is cancelled first.
+//! An approval can be used only in the history in which it was given. After a failover, the
+//! servers keep serving, but every open request is cancelled first.
 
 use approval_api::names::Namespace;
 use approval_client::proto::{ApprovalState, CancellationCause, GetStatusRequest, Outcome};
@@ -38,9 +38,6 @@ use crate::{
 };
 
 const CHANGE_TIME: &str = "approval_authority_history_change_timestamp_seconds";
-
-/// Has the same effect as a promotion, in the cluster that all tests share.
-const CHANGE_TIMELINE: &str = "UPDATE approval_authority.history SET timeline = timeline + 1";
 
 fn database_of(cluster: &Cluster) -> Database {
     Database::of(cluster, "approvals")
@@ -93,15 +90,17 @@ async fn approval_used_before_an_asynchronous_failover_is_not_allowed_again() {
 }
 
 #[tokio::test]
-async fn approval_used_after_a_dump_is_not_allowed_again_in_any_namespace() {
-    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+async fn new_cluster_cancels_the_approvals_of_every_namespace_despite_the_promise() {
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let calls = ["default", "acme"].map(|name| in_namespace(name, delete_workspace("w1")));
     let used_id = backend.obtain_approval(&alice, calls[0].clone()).await;
     backend.obtain_approval(&alice, calls[1].clone()).await;
-    let restored = database.restore_dump().await;
+    server.drain().await;
+    // As after `pg_upgrade`, which keeps the tables' OIDs and files.
+    database.execute("UPDATE approval_authority.history SET system_identifier = 1").await;
 
-    // The promise covers only failovers.
-    let server = ServerBuilder::new(&restored.url).synchronous_failover().start().await;
+    // The promise covers only the promotion of a standby.
+    let server = ServerBuilder::new(&database.url).synchronous_failover().start().await;
 
     let backend = server.caller("backend").await;
     assert_error(
@@ -116,20 +115,40 @@ async fn approval_used_after_a_dump_is_not_allowed_again_in_any_namespace() {
 
 /// Only the cause `RESTORE` warns that the operation may have run, so it must precede the expiry.
 #[tokio::test]
-async fn idle_server_cancels_even_the_approvals_that_are_overdue_in_a_dump() {
-    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+async fn idle_server_cancels_even_the_approvals_that_are_overdue() {
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let approved_id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
     let pending_id = backend.require_pending(delete_workspace("w2")).await.id;
-    let restored = database.restore_dump().await;
-    restored.set_clock_offset("2 hours").await;
+    server.drain().await;
+    database.change_timeline().await;
+    database.set_clock_offset("2 hours").await;
 
-    let server = ServerBuilder::new(&restored.url).start().await;
+    let server = ServerBuilder::new(&database.url).start().await;
 
     let alice = server.caller("alice").await;
     for id in [approved_id, pending_id] {
         alice.until_state(&id, ApprovalState::Cancelled).await;
         assert_cancelled_by_restore(&alice, &id).await;
     }
+}
+
+#[tokio::test]
+async fn approval_that_a_failover_cancels_counts_as_unknown() {
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
+    let id = backend.obtain_approval(&alice, delete_workspace("w1")).await;
+
+    database.change_timeline().await;
+    alice.until_state(&id, ApprovalState::Cancelled).await;
+
+    let alice = Person::of("alice", server.address);
+    for (category, is_listed) in [("unknown", true), ("never-used", false)] {
+        let listed = alice.runs(&["list", "--counted-as", category, "--output", "json"]).await;
+        assert_eq!(listed.out.contains(&id), is_listed, "{category}: {listed:?}");
+    }
+    let stats = alice.runs(&["stats", "--output", "json"]).await;
+    let stats: serde_json::Value = serde_json::from_str(&stats.out).unwrap();
+    assert_eq!(stats["total"]["unknown"], 1, "{stats}");
+    assert_ne!(stats["total"]["unused"], 1, "{stats}");
 }
 
 #[tokio::test]
@@ -143,7 +162,7 @@ async fn no_earlier_idempotency_key_is_replayed_even_if_the_new_clock_is_behind(
     backend.require_not_gated(within_budget.clone()).await;
 
     database.set_clock_offset("-1 minute").await;
-    database.execute(CHANGE_TIMELINE).await;
+    database.change_timeline().await;
 
     for retry in [approved, within_budget] {
         assert_error(backend.ask(retry).await, Code::Aborted, "IDEMPOTENCY_KEY_SPENT");
@@ -164,7 +183,7 @@ async fn batch_notices_the_change_by_itself() {
     let id = service.pending().await;
     service.decide(id, Decision::Approve).await.unwrap();
 
-    service.database.execute(CHANGE_TIMELINE).await;
+    service.database.change_timeline().await;
 
     assert_ne!(service.hold(call()).await, id);
 }
@@ -201,14 +220,16 @@ async fn two_servers_cancel_every_earlier_request_and_no_later_one() {
     let other = ServerBuilder::new(&database.url).start().await;
     let backends = [backend, other.caller("backend").await];
     let request_all = async |prefix: &str| {
-        let calls = (0..REQUESTS).map(|number| {
-            backends[number % 2].require_pending(delete_workspace(&format!("{prefix}-{number}")))
+        // On a busy machine, the cancellations can outlast a call's deadline.
+        let calls = (0..REQUESTS).map(async |number| {
+            let call = delete_workspace(&format!("{prefix}-{number}"));
+            backends[number % 2].require_pending_eventually(call).await
         });
         join_all(calls).await
     };
     request_all("earlier").await;
 
-    database.execute(CHANGE_TIMELINE).await;
+    database.change_timeline().await;
     request_all("later").await;
 
     for (prefix, state) in [("earlier", "CANCELLED"), ("later", "PENDING")] {
@@ -231,7 +252,7 @@ async fn slow_server_cancels_nothing_once_another_has_adopted_the_history() {
 async fn history_is_not_adopted_while_an_approval_is_open() {
     let service = Service::new().await;
     service.pending().await;
-    service.database.execute(CHANGE_TIMELINE).await;
+    service.database.change_timeline().await;
 
     assert!(!service.store.adopt_history(&[]).await.unwrap());
 
@@ -242,7 +263,7 @@ async fn history_is_not_adopted_while_an_approval_is_open() {
 async fn stop_does_not_wait_for_the_cancellations() {
     let service = Service::new().await;
     service.pending().await;
-    service.database.execute(CHANGE_TIMELINE).await;
+    service.database.change_timeline().await;
 
     service.store.stop(stop_of_everything()).await.unwrap();
 }
@@ -258,7 +279,7 @@ async fn damaged_approval_keeps_nobody_down_and_is_never_used() {
         )
     };
     service.database.execute(&set_tags("'7'")).await;
-    service.database.execute(CHANGE_TIMELINE).await;
+    service.database.change_timeline().await;
 
     let namespace = Namespace::parse("acme").unwrap();
     service.hold(approval_core::approval::gate::Require { namespace, ..call() }).await;

@@ -7,5 +7,6 @@ mod lost_responses;
 mod pauses;
 mod races;
 mod restored_backups;
+mod restored_dumps;
 mod shared_batches;
 mod write_order;

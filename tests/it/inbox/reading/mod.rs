@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Logs in with these claims. The response of the page to which the provider leads back.
-    async fn logs_in(site: &OidcInbox, name: &str, claims: &Value) -> Response {
+    pub async fn logs_in(site: &OidcInbox, name: &str, claims: &Value) -> Response {
         Self::logs_in_at(site, "/login", name, claims).await
     }
 

@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
+use approval_store::log::history::HistoryChange;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -62,6 +63,19 @@ async fn every_release_is_upgraded_to_the_schema_of_a_new_database() {
         let differences: Vec<_> = upgraded.lines().filter(|it| !expected.contains(it)).collect();
         assert!(upgraded == expected, "{differences:#?}");
     }
+}
+
+#[tokio::test]
+async fn migration_does_not_disguise_a_dump_that_repeats_the_oid() {
+    let database = Fixture(root().join("tests/fixtures/0.2.0")).load_dump().await;
+    let repeat = "UPDATE approval_authority.history
+        SET events_oid = 'approval_authority.events'::regclass::oid::bigint";
+    database.execute(repeat).await;
+
+    let store = database.owners_store();
+    store.migrate().await.unwrap();
+
+    assert_eq!(store.history_change().await.unwrap(), Some(HistoryChange::Restore));
 }
 
 #[tokio::test]

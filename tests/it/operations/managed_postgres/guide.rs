@@ -107,7 +107,9 @@ async fn logical_replication_keeps_records_and_cursors_but_no_open_request() {
     server.drain().await;
     run(switch).await;
 
-    run_as_owner(&new.url_as("approvals_owner", "approvals"), &["migrate", "--status"]).await;
+    let owner_url = new.url_as("approvals_owner", "approvals");
+    run_as_owner(&owner_url, &["migrate", "--moved"]).await;
+    run_as_owner(&owner_url, &["migrate", "--status"]).await;
     let server = ServerBuilder::new(&new.url_as("approvals_server", "approvals")).spawn().await;
     let backend = server.caller("backend").await;
     assert_eq!(backend.require("used", "delete_workspace").await.outcome(), Outcome::Pending);

@@ -233,8 +233,8 @@ async fn approval_that_a_restore_cancels_may_have_run() {
     messages(&team, &mut chat).await;
     team.drain().await;
 
-    let restored = team.database.restore_dump().await;
-    let _server = endpoint.quick_server(&restored.url).await;
+    team.database.change_timeline().await;
+    let _server = endpoint.quick_server(&team.database.url).await;
 
     let text = chat.next().await.json()["text"].to_string();
     assert!(text.contains("Cancelled: Delete workspace w1") && text.contains("restored"), "{text}");

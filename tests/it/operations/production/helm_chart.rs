@@ -222,11 +222,21 @@ async fn the_chart_migrates_as_the_owner() {
         assert_eq!(database.store().active_stops().await.unwrap().len(), active_stops);
     }
 
+    let mut moved = values(false, false);
+    moved["moved"] = true.into();
+    database.replace_by(database.restore_dump().await).await;
+    let objects = rendered(&helm, &moved).await;
+    let output = Pod::of(&objects, "Job", &secrets).command().output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    // So a value that was left set cannot accept a later restore unnoticed.
     let _server = ServerBuilder::new(&database.url).spawn().await;
-    let objects = rendered(&helm, &values(true, false)).await;
-    let refused = Pod::of(&objects, "Job", &secrets).command().output().await.unwrap();
-    let why = String::from_utf8(refused.stderr).unwrap();
-    assert!(why.contains("stop the servers first"), "{why}");
+    for forgotten in [values(true, false), moved] {
+        let objects = rendered(&helm, &forgotten).await;
+        let refused = Pod::of(&objects, "Job", &secrets).command().output().await.unwrap();
+        let why = String::from_utf8(refused.stderr).unwrap();
+        assert!(why.contains("stop the servers first"), "{why}");
+    }
 }
 
 #[tokio::test]

@@ -148,14 +148,12 @@ impl Stops {
     /// # Errors
     ///
     /// Fails with [`Error::StoreUnavailable`] if the cache is too stale or the database hides rows,
-    /// and with [`Error::NeedsNewHistory`] if the database may have lost a stop.
+    /// and as [`Store::check_nothing_is_lost`] does if the database may have lost a stop.
     pub async fn active(&self) -> Result<Arc<StopsByNamespace>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
         }
-        if self.store.needs_new_history() {
-            return Err(Error::NeedsNewHistory);
-        }
+        self.store.check_nothing_is_lost()?;
         self.store.last_row_security_check()?;
 
         let cache = self.cache.borrow();

@@ -16,7 +16,7 @@ use approval_service::{proto::links::page_of, rpc::reader::Reader};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 
-use super::colour::{colour, is_outdated};
+use super::colour::{colour, has_lost_commits, is_outdated};
 use crate::view::{
     controls::buttons::Buttons,
     request::http_request,
@@ -39,7 +39,7 @@ pub(crate) struct Card {
     pub(crate) summary: proto::Approval,
     pub(crate) state: StatusLine,
     pub(crate) is_pending: bool,
-    /// Whether it is approved, but the gate would not use it under the current policy.
+    /// Whether it is approved, but the gate would not use it now.
     pub(crate) is_unusable: bool,
     /// The remaining time, if it is short.
     pub(crate) expiry_warning: Option<String>,
@@ -162,7 +162,9 @@ pub(crate) fn is_unusable(
     reader: &Reader<'_>,
 ) -> bool {
     summary.state() == ApprovalState::Approved
-        && (is_outdated(summary) || approval.missing(&reader.people_for(approval)).people > 0)
+        && (is_outdated(summary)
+            || has_lost_commits(summary)
+            || approval.missing(&reader.people_for(approval)).people > 0)
 }
 
 /// An approval's summary as it stands at a time.

@@ -27,3 +27,8 @@ pub(super) fn colour(summary: &proto::Approval, is_unusable: bool) -> &'static s
 pub(in crate::view) fn is_outdated(summary: &proto::Approval) -> bool {
     matches!(summary.policy_change(), PolicyChange::Stricter | PolicyChange::Refused)
 }
+
+/// Whether the gate refuses everything, because the database has lost commits.
+pub(super) fn has_lost_commits(summary: &proto::Approval) -> bool {
+    summary.reader_view.iter().any(|view| view.database_lost_commits)
+}

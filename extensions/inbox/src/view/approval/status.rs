@@ -4,7 +4,10 @@ use approval_api::proto::{Approval, ApprovalState, CancellationCause, OperationR
 use approval_display::{self as display, StatusLine, capitalised};
 use prost_types::Timestamp;
 
-use super::{card::Card, colour::is_outdated};
+use super::{
+    card::Card,
+    colour::{has_lost_commits, is_outdated},
+};
 
 /// Every state has the same layout: a heading, and then details.
 pub(crate) struct Status {
@@ -34,7 +37,7 @@ impl Status {
         match summary.state() {
             ApprovalState::Pending => (status.heading, status.explanation) = pending(card),
             ApprovalState::Approved if card.is_unusable => {
-                if !is_outdated(summary) {
+                if !is_outdated(summary) && !has_lost_commits(summary) {
                     status.explanation = "Too few of its approvals still count".to_owned();
                 }
             }
@@ -103,9 +106,7 @@ fn pending(card: &Card) -> (String, String) {
         // A warning gives the cause.
         return ("Cannot be approved".to_owned(), String::new());
     }
-    if card.summary.display_hints.iter().any(|hints| hints.missing_approvers == 0) {
-        let why = "These approvals became enough only when the policy changed. Any approver can \
-                   confirm them by approving now";
+    if let Some(why) = display::quorum::why_unconfirmed(&card.summary) {
         return ("One approver must approve again".to_owned(), why.to_owned());
     }
 
