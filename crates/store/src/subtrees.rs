@@ -15,7 +15,7 @@ use tokio_postgres::types::ToSql;
 use crate::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
-    workspaces::{self, Workspace, is_below, subtrees, texts},
+    workspaces::{self, Tombstones, Workspace, is_below, subtrees, texts},
 };
 
 /// The maximum number of workspaces that a list reads at once.
@@ -132,7 +132,8 @@ impl Subtrees<'_> {
         if self.roots.len() > limit {
             return Ok(None);
         }
-        let ids = subtrees(self.on, self.namespace, self.roots, limit + 1).await?;
+        let ids =
+            subtrees(self.on, self.namespace, self.roots, Tombstones::Included, limit + 1).await?;
         Ok((ids.len() <= limit).then_some(ids))
     }
 

@@ -43,6 +43,13 @@ pub struct NamedPaths {
     pub names: HashMap<WorkspaceId, String>,
 }
 
+/// Whether a walk down the tree visits deleted workspaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tombstones {
+    Included,
+    Omitted,
+}
+
 /// Whether a workspace is one of `roots` or a descendant of one.
 pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool {
     paths.get(id).is_some_and(|path| path.iter().any(|above| roots.contains(above)))
@@ -99,7 +106,8 @@ const NAMED_PATHS: &str = paths_from!(
 ) END AS display_name"
 );
 
-/// Walks down the tree by an index, no further than `LIMIT` asks.
+/// Walks down the tree by an index, no further than `LIMIT` asks. Unless `$4` is true, the index
+/// range leaves out tombstones.
 const SUBTREES: &str = "\
 WITH /* subtrees() */ RECURSIVE below (id) AS (
     SELECT n.id COLLATE \"C\" FROM unnest($2::text[]) AS n (id)
@@ -107,7 +115,7 @@ WITH /* subtrees() */ RECURSIVE below (id) AS (
     SELECT w.id FROM below AS b
     CROSS JOIN LATERAL (
         SELECT w.id FROM approval_authority.workspaces AS w
-        WHERE w.namespace = $1 AND w.parent_id = b.id OFFSET 0
+        WHERE w.namespace = $1 AND w.parent_id = b.id AND w.is_deleted <= $4 OFFSET 0
     ) AS w
 )
 SELECT b.id FROM below AS b LIMIT $3";
@@ -397,10 +405,12 @@ pub(super) async fn subtrees(
     on: &Lease,
     namespace: &Namespace,
     roots: &[WorkspaceId],
+    tombstones: Tombstones,
     limit: usize,
 ) -> Result<Vec<WorkspaceId>, StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 3] =
-        [&namespace.as_str(), &texts(roots), &sql_limit(limit)];
+    let with_tombstones = tombstones == Tombstones::Included;
+    let parameters: [&(dyn ToSql + Sync); 4] =
+        [&namespace.as_str(), &texts(roots), &sql_limit(limit), &with_tombstones];
     let rows = on.rows(SUBTREES, &parameters).await?;
     rows.iter().map(|row| Columns::of(row).parse("id", WorkspaceId::parse)).collect()
 }

@@ -4,27 +4,32 @@
 use approval_api::names::WorkspaceId;
 use uuid::Uuid;
 
-use crate::{StoreError, client::rows::Columns, log::append::LockedLog};
+use crate::{StoreError, client::rows::Columns, log::append::LockedLog, workspaces::Tombstones};
 
-/// The workspace `$2` at depth 0, even if it is not registered, and its descendants. A cycle cannot
-/// occur, because the path of `$2` has already been read.
+/// The workspace `$2` at depth 0, even if it is not registered, and its descendants. Tombstones are
+/// included only if the argument is true. A cycle cannot occur, because the path of `$2` has
+/// already been read.
 macro_rules! below {
-    () => {
-        "RECURSIVE below (id, is_deleted, depth) AS (
+    ($with_tombstones:literal) => {
+        concat!(
+            "RECURSIVE below (id, is_deleted, depth) AS (
     SELECT $2::text COLLATE \"C\", false, 0
     UNION ALL
     SELECT w.id, w.is_deleted, b.depth + 1 FROM below AS b
     CROSS JOIN LATERAL (
         SELECT w.id, w.is_deleted FROM approval_authority.workspaces AS w
-        WHERE w.namespace = $1 AND w.parent_id = b.id OFFSET 0
+        WHERE w.namespace = $1 AND w.parent_id = b.id AND w.is_deleted <= ",
+            $with_tombstones,
+            " OFFSET 0
     ) AS w
 )"
+        )
     };
 }
 
 const SUMMARY: &str = concat!(
     "WITH /* summarize_subtree() */ ",
-    below!(),
+    below!("$3"),
     "
 SELECT (SELECT b.id FROM below AS b ORDER BY b.depth DESC LIMIT 1) AS deepest,
     (SELECT b.id FROM below AS b WHERE b.depth = 1 AND NOT b.is_deleted LIMIT 1) AS live_child,
@@ -40,7 +45,7 @@ SELECT (SELECT b.id FROM below AS b ORDER BY b.depth DESC LIMIT 1) AS deepest,
 /// The cursor closes with its transaction.
 const DECLARE: &str = concat!(
     "DECLARE /* declare_descendants() */ descendants NO SCROLL CURSOR FOR WITH ",
-    below!(),
+    below!("false"),
     "
 SELECT b.id FROM below AS b WHERE b.depth > 0 ORDER BY b.depth DESC"
 );
@@ -61,8 +66,11 @@ pub(super) struct Summary {
 pub(super) async fn summarize(
     log: &LockedLog<'_>,
     root: &WorkspaceId,
+    tombstones: Tombstones,
 ) -> Result<Summary, StoreError> {
-    let row = log.tx.row(SUMMARY, &[&log.namespace.as_str(), &root.as_str()]).await?;
+    let with_tombstones = tombstones == Tombstones::Included;
+    let row =
+        log.tx.row(SUMMARY, &[&log.namespace.as_str(), &root.as_str(), &with_tombstones]).await?;
     let columns = Columns::of(&row);
     Ok(Summary {
         deepest: columns.parse("deepest", WorkspaceId::parse)?,
@@ -77,7 +85,7 @@ pub(super) async fn open_cursor(log: &LockedLog<'_>, root: &WorkspaceId) -> Resu
     Ok(())
 }
 
-/// The next chunk of descendants, deepest first. Empty after the last one.
+/// The next chunk of live descendants, deepest first. Empty after the last one.
 pub(super) async fn next_descendants(log: &LockedLog<'_>) -> Result<Vec<WorkspaceId>, StoreError> {
     let rows = log.tx.rows(FETCH, &[]).await?;
     rows.iter().map(|row| Columns::of(row).parse("id", WorkspaceId::parse)).collect()

@@ -10,6 +10,7 @@ use approval_core::approval::{
     gate::REPLAY_WINDOW,
     stop::Stop,
     tree::{Change, ChangeKind, Node, Tree},
+    workspace::MAX_DEPTH,
 };
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
@@ -20,7 +21,7 @@ use crate::{
     client::rows::{Columns, sql_limit},
     log::append::LockedLog,
     stops,
-    workspaces::{self, texts},
+    workspaces::{self, Tombstones, texts},
 };
 
 /// Changes share a transaction only if their subtrees have fewer workspaces and open approvals than
@@ -31,10 +32,11 @@ const MAX_SHARED_APPROVALS: usize = 32;
 
 /// Includes tombstones.
 const NODES: &str = "\
-SELECT /* add_nodes() */ w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff
+SELECT /* add_nodes() */ w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff,
+    w.max_height
 FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff
+    SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff, w.max_height
     FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w";
@@ -47,6 +49,9 @@ CROSS JOIN LATERAL (
     WHERE o.namespace = $1 AND o.workspace_id = q.id OFFSET 0
 ) AS o
 LIMIT $3";
+
+/// For each workspace, the most levels that its subtree has ever had.
+type MaxHeights = BTreeMap<WorkspaceId, usize>;
 
 pub(super) struct TreeReads {
     /// How many of the changes this covers, from the first.
@@ -70,7 +75,7 @@ pub(super) async fn read(
     let mut tree = Tree::default();
     let on_paths = with_ancestors(log, named_workspaces(changes)).await?;
     let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
-    let (stops, ()) = tokio::try_join!(
+    let (stops, heights) = tokio::try_join!(
         biased;
         stops::for_tree_changes(&log.tx, log.namespace, &on_paths, since),
         add_nodes(log, &on_paths, &mut tree),
@@ -80,11 +85,12 @@ pub(super) async fn read(
     let mut change_count = changes.len();
     loop {
         let covered = &changes[..change_count];
-        if let Some(open) = add_small_subtrees(log, covered, &mut tree).await? {
+        let tombstones = tombstones_for(covered, &tree, &heights);
+        if let Some(open) = add_small_subtrees(log, covered, tombstones, &mut tree).await? {
             return Ok(TreeReads { change_count, tree, stops, open, is_subtree_large: false });
         }
         if let [change] = covered {
-            let open = add_large_subtree(log, &change.id, &mut tree).await?;
+            let open = add_large_subtree(log, &change.id, tombstones, &mut tree).await?;
             let open = [(change.id.clone(), open)].into();
             return Ok(TreeReads { change_count, tree, stops, open, is_subtree_large: true });
         }
@@ -92,18 +98,35 @@ pub(super) async fn read(
     }
 }
 
+/// Tombstones matter only to the limit on depth, so they are read only if the changes could reach
+/// it. After the changes, any path consists of a part of a named workspace's old subtree, and then
+/// of named workspaces and their old ancestors.
+fn tombstones_for(changes: &[&Change], tree: &Tree, heights: &MaxHeights) -> Tombstones {
+    let named = named_workspaces(changes);
+    let on_paths: BTreeSet<WorkspaceId> = named.iter().flat_map(|id| tree.path(id)).collect();
+    let height = named.iter().filter_map(|id| heights.get(id)).max().unwrap_or(&1);
+    if height + on_paths.len() > MAX_DEPTH { Tombstones::Included } else { Tombstones::Omitted }
+}
+
 /// Adds the complete subtrees of some changes, and returns their open approvals. Returns `None`,
 /// and adds nothing, if they are too large to share a transaction.
 async fn add_small_subtrees(
     log: &LockedLog<'_>,
     changes: &[&Change],
+    tombstones: Tombstones,
     tree: &mut Tree,
 ) -> Result<Option<BTreeMap<WorkspaceId, Vec<Uuid>>>, StoreError> {
     let (registered, new) = subtree_roots(tree, changes);
     let mut subtrees = Vec::new();
     if !registered.is_empty() {
-        subtrees = workspaces::subtrees(&log.tx, log.namespace, &registered, MAX_SHARED_WORKSPACES)
-            .await?;
+        subtrees = workspaces::subtrees(
+            &log.tx,
+            log.namespace,
+            &registered,
+            tombstones,
+            MAX_SHARED_WORKSPACES,
+        )
+        .await?;
     }
     if subtrees.len() >= MAX_SHARED_WORKSPACES {
         return Ok(None);
@@ -127,11 +150,12 @@ async fn add_small_subtrees(
 async fn add_large_subtree(
     log: &LockedLog<'_>,
     root: &WorkspaceId,
+    tombstones: Tombstones,
     tree: &mut Tree,
 ) -> Result<Vec<Uuid>, StoreError> {
     loop {
         let Summary { deepest, live_child, open_approvals } =
-            large_subtree::summarize(log, root).await?;
+            large_subtree::summarize(log, root, tombstones).await?;
         let needed = live_child.into_iter().chain([deepest.clone()]).collect();
         add_nodes(log, &with_ancestors(log, needed).await?, tree).await?;
 
@@ -177,9 +201,10 @@ pub(super) async fn add_nodes(
     log: &LockedLog<'_>,
     ids: &[WorkspaceId],
     tree: &mut Tree,
-) -> Result<(), StoreError> {
+) -> Result<MaxHeights, StoreError> {
+    let mut heights = MaxHeights::new();
     if ids.is_empty() {
-        return Ok(());
+        return Ok(heights);
     }
     for row in &log.tx.rows(NODES, &[&log.namespace.as_str(), &texts(ids)]).await? {
         let columns = Columns::of(row);
@@ -191,9 +216,11 @@ pub(super) async fn add_nodes(
             is_deleted: columns.get("is_deleted")?,
             replay_cutoff: columns.get("replay_cutoff")?,
         };
+        let height: i16 = columns.get("max_height")?;
+        heights.insert(id.clone(), height.try_into().map_err(StoreError::corrupt)?);
         tree.0.insert(id, node);
     }
-    Ok(())
+    Ok(heights)
 }
 
 async fn open_approvals(

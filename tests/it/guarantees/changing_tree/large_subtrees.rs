@@ -8,6 +8,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, assert_error, request},
     poll::eventually,
+    server::ServerBuilder,
 };
 
 /// Too many to share a transaction, and enough for three chunks.
@@ -16,6 +17,11 @@ const DESCENDANTS: i64 = 1_100;
 /// The descendants whose names and tags are still those from [`insert_descendants`].
 const UNCHANGED: &str = "SELECT count(*) FROM approval_authority.workspaces
     WHERE display_name = 'Name of ' || id AND tags = jsonb_build_array('tag-' || id)";
+
+const INSERT_96_LEVELS: &str = "
+    INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
+    SELECT 'default', 'level' || n, CASE WHEN n > 1 THEN 'level' || n - 1 END, ''
+    FROM generate_series(1, 96) AS n";
 
 /// Registers `old > team` and `new`.
 async fn register_team(admin: &Caller) {
@@ -107,15 +113,57 @@ async fn move_cancels_the_approvals_of_descendants_that_it_never_reads() {
 #[tokio::test]
 async fn large_subtree_cannot_move_below_the_last_level() {
     let Fixture { database, admin, .. } = large_team().await;
-    let chain = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
-        SELECT 'default', 'level' || n, CASE WHEN n > 1 THEN 'level' || n - 1 END, ''
-        FROM generate_series(1, 96) AS n";
-    database.execute(chain).await;
+    database.execute(INSERT_96_LEVELS).await;
 
     let too_deep = admin.put_workspace("team", "level96").await;
 
     assert_error(too_deep, Code::FailedPrecondition, "TREE_TOO_DEEP");
     admin.put_workspace("team", "level95").await.unwrap();
+}
+
+#[tokio::test]
+async fn tombstones_count_towards_the_depth_wherever_they_have_moved_from() {
+    let Fixture { database, admin, .. } = large_team().await;
+    admin.put_workspace("division", "").await.unwrap();
+    admin.put_workspace("team", "division").await.unwrap();
+    admin.delete_workspace("team", true).await.unwrap();
+    database.execute(INSERT_96_LEVELS).await;
+
+    let too_deep = admin.put_workspace("division", "level95").await;
+
+    assert_error(too_deep, Code::FailedPrecondition, "TREE_TOO_DEEP");
+    admin.put_workspace("division", "level94").await.unwrap();
+}
+
+#[tokio::test]
+async fn move_reads_no_tombstone() {
+    const ROWS_READ: &str = "SELECT idx_tup_fetch + seq_tup_read FROM pg_stat_user_tables
+        WHERE relname = 'workspaces'";
+    const TOMBSTONES: &str = "
+        INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name, is_deleted)
+        SELECT 'default', 'gone' || n, 'team', '', true FROM generate_series(1, 5000) AS n";
+    // A session reports its statistics when it ends.
+    const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity
+        WHERE datname = current_database() AND pid <> pg_backend_pid()";
+
+    // Without and with a subtree that is too large to share a transaction.
+    for (fixture, max_rows) in [(Fixture::new().await, 100), (large_team().await, 4_000)] {
+        let Fixture { database, server, admin, .. } = fixture;
+        register_team(&admin).await;
+        database.execute(TOMBSTONES).await;
+        server.drain().await;
+        database.execute(&SESSIONS.replace("*", "pg_terminate_backend(pid)")).await;
+        database.until_none(SESSIONS).await;
+        let before = database.count(ROWS_READ).await;
+
+        let server = ServerBuilder::new(&database.url).spawn().await;
+        server.caller("admin").await.put_workspace("team", "new").await.unwrap();
+        drop(server);
+
+        database.until_none(SESSIONS).await;
+        let rows = database.count(ROWS_READ).await - before;
+        assert!((1..max_rows).contains(&rows), "{rows}");
+    }
 }
 
 #[tokio::test]

@@ -22,12 +22,13 @@ impl DescendantChange {
     /// The new version of a node. `None` if the node stays as it is.
     pub fn update(&self, id: &WorkspaceId, old: Node) -> Option<NodeUpdate> {
         match self {
+            // A tombstone gets a later cutoff when it is created again.
+            _ if old.is_deleted => None,
             Self::RaiseCutoff(cutoff) if old.replay_cutoff >= Some(*cutoff) => None,
             Self::RaiseCutoff(cutoff) => {
                 let node = Node { replay_cutoff: Some(*cutoff), ..old };
                 Some(NodeUpdate { id: id.clone(), node, event: None })
             }
-            Self::Delete { .. } if old.is_deleted => None,
             Self::Delete { actor, time } => {
                 let event = WorkspaceEvent {
                     kind: WorkspaceEventKind::Deleted,

@@ -128,8 +128,8 @@ impl Tree {
     /// there is one. For the workspace and each of its ancestors, they must also have the active
     /// stops, and the latest resumed stop within the [replay window](super::gate::REPLAY_WINDOW).
     ///
-    /// The caller need not load the whole subtree. It must load the path to a deepest descendant,
-    /// and one live child if the workspace has any.
+    /// The caller need not load the whole subtree. It must load one live child if the workspace has
+    /// any, and the path to a deepest descendant or tombstone if the tree could become too deep.
     ///
     /// `is_permitted` says whether the actor is an admin of the first workspace of a path. For an
     /// empty path, it says whether they are an admin of all workspaces.
