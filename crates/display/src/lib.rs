@@ -36,6 +36,7 @@ mod ids;
 pub mod json;
 pub mod notices;
 mod outcome;
+pub mod questions;
 pub mod quorum;
 pub mod record;
 mod request;

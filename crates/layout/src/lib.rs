@@ -13,6 +13,7 @@ mod highlight;
 mod key_paths;
 mod outline;
 pub mod parameters;
+pub mod question;
 pub mod routine;
 mod tree;
 mod yaml_line;

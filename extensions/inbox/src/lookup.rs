@@ -32,7 +32,7 @@ use super::{
         },
         request::{
             approvers::Approvers, beneficiary::BeneficiaryView, details::FullRequest,
-            overview::Overview,
+            overview::Overview, sent_back::SentBackRequests,
         },
         text,
     },
@@ -187,6 +187,7 @@ impl Inbox {
         };
         Ok(FullRequest {
             approvers: Approvers::new(&approval, &card, &overview, &reader, can_list),
+            sent_back: SentBackRequests::new(&approval, &reader),
             policy: caller.policy().clone(),
             card,
             overview,

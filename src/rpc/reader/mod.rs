@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    slice,
+    mem, slice,
     sync::Arc,
 };
 
@@ -25,6 +25,7 @@ use approval_store::approvals::facts::{Facts, FactsQuery};
 use jiff::Timestamp;
 use uuid::Uuid;
 
+pub use self::questions::SentBack;
 use super::ApprovalService;
 use crate::proto::{
     convert,
@@ -34,6 +35,7 @@ use crate::proto::{
 
 mod eligibility;
 mod possible_approvers;
+mod questions;
 
 /// Every request of a list can quote several reasons.
 const MAX_LISTED_QUOTE_CHARS: usize = 200;
@@ -62,6 +64,8 @@ pub struct Reader<'a> {
     stops: HashMap<String, proto::Stop>,
     /// Only [`ApprovalService::detailed_reader`] sets this.
     compared: Option<ApprovalView>,
+    /// Only [`ApprovalService::detailed_reader`] sets this.
+    sent_back: SentBack,
 }
 
 impl ApprovalService {
@@ -99,17 +103,25 @@ impl ApprovalService {
             query.pending = pending.map(|one| &*one.request).collect();
         } else {
             query.to_compare = None;
+            query.successor = None;
         }
 
         let store = self.store.of(caller);
         let mut facts = store.facts(namespace, &query).await?;
 
-        // A variant of a proxied request can be in another workspace.
-        let earlier = facts.history.values().flatten().flat_map(|ending| &ending.request);
-        let mut elsewhere: Vec<_> = earlier.map(|request| request.workspace_id.clone()).collect();
-        elsewhere.retain(|id| !facts.paths.placements.contains_key(id));
+        // A variant of a proxied request, or a request that was sent back, can be in another
+        // workspace.
+        let ended = facts.history.values().flatten().flat_map(|ending| &ending.request);
+        let elsewhere: BTreeSet<&WorkspaceId> = ended
+            .map(|request| &request.workspace_id)
+            .chain(facts.sent_back.iter().map(|request| &request.workspace_id))
+            .filter(|id| !facts.paths.placements.contains_key(id))
+            .collect();
         if !elsewhere.is_empty() {
-            facts.paths.placements.extend(store.placements(namespace, &elsewhere).await?);
+            let elsewhere: Vec<WorkspaceId> = elsewhere.into_iter().cloned().collect();
+            let paths = store.named_paths(namespace, &elsewhere, 1).await?;
+            facts.paths.placements.extend(paths.placements);
+            facts.paths.names.extend(paths.names);
         }
 
         caller.check_again()?;
@@ -129,7 +141,8 @@ impl ApprovalService {
     }
 
     /// A reader for one approval's own page. It also has the details that are too expensive to
-    /// read for a list. A request to compare takes another round trip, and a stop takes several.
+    /// read for a list. A request to compare takes another round trip, and so do earlier
+    /// questions. A stop takes several.
     pub async fn detailed_reader<'a>(
         &self,
         caller: &'a Caller,
@@ -140,11 +153,17 @@ impl ApprovalService {
             named_levels: MAX_DEPTH,
             max_quote_chars: Text::MAX_CHARS,
             to_compare: if approval.request.series.is_none() { Some(&**approval) } else { None },
+            successor: if approval.state() == State::Pending {
+                Some(&*approval.request)
+            } else {
+                None
+            },
             ..FactsQuery::default()
         };
         let approvals = std::slice::from_ref(approval);
-        let facts = self.read_facts(caller, namespace, approvals, query).await?;
+        let mut facts = self.read_facts(caller, namespace, approvals, query).await?;
         let last_approved = facts.last_approved;
+        let mut sent_back = mem::take(&mut facts.sent_back);
         let mut reader = Reader::new(caller, namespace, facts);
         if !reader.may_list(approval) || approval.erase_time.is_some() {
             return Ok(reader);
@@ -161,6 +180,9 @@ impl ApprovalService {
                 request.quote = stop.reason;
             }
         }
+
+        sent_back.retain(|request| reader.may_list_workspace(&request.workspace_id));
+        reader.sent_back = self.rank_sent_back(caller, approval, sent_back).await?;
 
         let compared_id = match approval.request.series {
             Some(_) => approval.annotations.last_run.as_ref().and_then(|run| run.approval_id),
@@ -201,6 +223,7 @@ impl<'a> Reader<'a> {
             history: facts.history,
             stops: HashMap::new(),
             compared: None,
+            sent_back: SentBack::default(),
         }
     }
 
@@ -249,6 +272,11 @@ impl<'a> Reader<'a> {
     /// See [`proto::ReaderView::compared_approval_id`].
     pub fn compared(&self) -> Option<&ApprovalView> {
         self.compared.as_ref()
+    }
+
+    /// See [`proto::ReaderView::sent_back_approval_ids`].
+    pub fn sent_back(&self) -> &SentBack {
+        &self.sent_back
     }
 
     /// False for a requester that sees only its own approvals there.
@@ -334,6 +362,7 @@ impl<'a> Reader<'a> {
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
             possible_approvers: None,
+            sent_back_approval_ids: self.sent_back.ids().map(|id| id.to_string()).collect(),
             database_lost_commits: self.has_lost_commits,
             stop: match approval.cancellation() {
                 Some(CancelCause::Stop(id)) => self.stops.get(&id.to_string()).cloned(),

@@ -10,7 +10,7 @@ use approval_api::{
 use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState, Eligibility, Notice};
 use approval_display as display;
 use approval_display::{StatusLine, ineligible, requester, short_id};
-use approval_layout::{comparison::Comparison, parameters::Parameters};
+use approval_layout::{comparison::Comparison, parameters::Parameters, question::Question};
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
@@ -29,8 +29,10 @@ const MAX_REASON_CHARS: usize = 130;
 pub(crate) struct Rejected {
     /// Escaped lines such as `Denied: Delete payments-prod in ops`, by the ids of their requests.
     pub(super) titles: HashMap<String, String>,
-    /// What has changed since an approver sent the requester's last request back.
-    pub(super) changes: Option<Comparison>,
+    /// The questions with which approvers sent the closest requests back.
+    pub(super) questions: Vec<Question>,
+    /// The ids of the other requests that were sent back.
+    pub(super) other_sent_back: Vec<String>,
 }
 
 /// An approval as `show` and `approve` print it.
@@ -60,14 +62,18 @@ pub(crate) fn compare(
     Ok(Comparison::new((approval, &canonical(approval)?), earlier, rule))
 }
 
-/// Compares an approval with the request that an approver sent back before it.
-pub(super) fn compare_with_sent_back(
+/// The question with which an approver sent a request back, and what `approval` has changed.
+pub(super) fn question_about(
     approval: &Approval,
     sent_back: &Approval,
     rule: &ActionPolicy,
-) -> Result<Comparison, CommandFailure> {
-    let rule = display::context::rule_for(approval, rule);
-    Ok(Comparison::with_sent_back(&canonical(sent_back)?, &canonical(approval)?, &rule))
+) -> Result<Question, CommandFailure> {
+    Ok(Question::new(
+        (approval, &canonical(approval)?),
+        (sent_back, &canonical(sent_back)?),
+        rule,
+        None,
+    ))
 }
 
 /// The complete approval, and the policy's description of its action. The most important comes
@@ -274,30 +280,61 @@ pub(crate) struct Lines(pub(crate) String);
 impl Lines {
     /// Adds the notices. Those about earlier requests form a paragraph with headings.
     fn add_notices(&mut self, notices: &[Notice], rejected: &Rejected, detail: ComparisonDetail) {
+        let is_question =
+            |notice: &Notice| rejected.questions.iter().any(|one| one.replaces(notice));
+        let (about_request, earlier): (Vec<_>, Vec<_>) = notices
+            .iter()
+            .filter(|notice| !is_question(notice))
+            .partition(|notice| display::notices::heading(notice).is_none());
+
+        for notice in about_request {
+            self.add_notice(notice, rejected);
+        }
+        for question in &rejected.questions {
+            self.add_question(question, rejected, detail);
+        }
+        self.add("sent back", &rejected.other_sent_back.join("\n"));
+
         let mut heading = None;
-        for notice in notices {
+        for notice in earlier {
             if display::notices::heading(notice) != heading {
                 heading = display::notices::heading(notice);
                 self.end_paragraph();
                 self.0.extend(heading.map(|text| format!("{LABEL}{text}{LABEL:#}\n")));
             }
-
-            let label = if notice.warning { "warning" } else { "note" };
-            let style = if notice.emphasized { TITLE } else { anstyle::Style::new() };
-            let title =
-                after("\n", rejected.titles.get(&notice.approval_id).map_or("", String::as_str));
-            self.add(label, &format!("{style}{}{style:#}{title}", sentence(notice)));
-            let quote = after(": ", &Visible(&notice.quote).to_string());
-            self.add("see", &format!("{}{quote}", Visible(&notice.approval_id)));
-            if let Some(changes) = &rejected.changes
-                && display::notices::is_sent_back(notice)
-            {
-                self.add("changed", &context::comparison(changes, detail));
-            }
+            self.add_notice(notice, rejected);
         }
 
         if heading.is_some() {
             self.end_paragraph();
+        }
+    }
+
+    fn add_notice(&mut self, notice: &Notice, rejected: &Rejected) {
+        let label = if notice.warning { "warning" } else { "note" };
+        let style = if notice.emphasized { TITLE } else { anstyle::Style::new() };
+        let title =
+            after("\n", rejected.titles.get(&notice.approval_id).map_or("", String::as_str));
+        self.add(label, &format!("{style}{}{style:#}{title}", sentence(notice)));
+
+        let quote = after(": ", &Visible(&notice.quote).to_string());
+        self.add("see", &format!("{}{quote}", Visible(&notice.approval_id)));
+    }
+
+    fn add_question(&mut self, question: &Question, rejected: &Rejected, detail: ComparisonDetail) {
+        self.add_notice(&question.notice, rejected);
+
+        if let Some(unchanged) = &question.unchanged {
+            self.add("changed", unchanged);
+            for reason in &question.new_reasons {
+                self.add("changed", &format!("New reason: {reason}"));
+            }
+        }
+        if let Some([old, new]) = &question.workspaces {
+            self.add("changed", &format!("The workspace, from {old} to {new}"));
+        }
+        if let Some(changes) = &question.comparison {
+            self.add("changed", &context::comparison(changes, detail));
         }
     }
 

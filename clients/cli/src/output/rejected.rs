@@ -1,17 +1,14 @@
 //! The denied, revoked and sent-back requests that an approval's notices quote.
 
+use approval_api::escape::Visible;
 use approval_client::proto::{ActionPolicy, Approval};
 use approval_display::{
-    capitalised,
-    context::rule_for,
-    difference::differences,
-    notices::{is_sent_back, rejected_id},
-    outcome_word,
-    summary::Summary,
+    capitalised, context::rule_for, difference::differences, notices::rejected_id, outcome_word,
+    questions::MAX_SHOWN_QUESTIONS, summary::Summary,
 };
 
 use super::{
-    describe::{Rejected, after, compare_with_sent_back, title},
+    describe::{Rejected, after, question_about, title},
     listing::context_of,
 };
 use crate::authority::Authority;
@@ -24,22 +21,37 @@ pub(crate) async fn read(
     rule: &ActionPolicy,
 ) -> Rejected {
     let mut found = Rejected::default();
+    for id in approval.reader_view.iter().flat_map(|view| &view.sent_back_approval_ids) {
+        if found.questions.len() < MAX_SHOWN_QUESTIONS
+            && let Ok(earlier) = authority.get(id).await
+            && earlier.erase_time.is_none()
+            && let Ok(question) = question_about(approval, &earlier, rule)
+        {
+            found.titles.insert(id.clone(), outcome_and_title(&earlier));
+            found.questions.push(question);
+        } else {
+            found.other_sent_back.push(Visible(id).to_string());
+        }
+    }
+
     for notice in approval.notices() {
         let Some(id) = rejected_id(notice) else { continue };
+        if found.titles.contains_key(id) {
+            continue;
+        }
         let Ok(rejected) = authority.get(id).await else { continue };
         if rejected.erase_time.is_some() {
             continue;
         }
 
-        let mut line = format!("{}: {}", capitalised(outcome_word(&rejected)), title(&rejected));
-        if is_sent_back(notice) {
-            found.changes = compare_with_sent_back(approval, &rejected, rule).ok();
-        } else {
-            line += &after("\ndiffers by ", &difference(&rejected, approval, rule));
-        }
-        found.titles.insert(id.to_owned(), line);
+        let difference = after("\ndiffers by ", &difference(&rejected, approval, rule));
+        found.titles.insert(id.to_owned(), outcome_and_title(&rejected) + &difference);
     }
     found
+}
+
+fn outcome_and_title(rejected: &Approval) -> String {
+    format!("{}: {}", capitalised(outcome_word(rejected)), title(rejected))
 }
 
 /// The parameter that tells a rejected request from the pending one. Empty if their titles do.

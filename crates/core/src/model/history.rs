@@ -34,8 +34,8 @@ pub enum EndingKind {
     ActionDenied,
     ActionLifted,
     ActionChangeRequested,
-    /// The last request that was sent back for a change before this one was made, with the same
-    /// principal, `on_behalf_of`, action and workspace. It counts until one of theirs is approved.
+    /// The last request that was sent back for a change in the 24 hours before this one was made,
+    /// with the same principal, `on_behalf_of`, action and workspace.
     SentBack,
     ActionRevoked,
     /// A run of the action failed, or its result is unknown.
@@ -48,7 +48,8 @@ pub struct Ending {
     pub kind: EndingKind,
     pub time: Timestamp,
     /// For `Ran`, the approvals that the operation consumed in the last 24 hours. For
-    /// `ActionDenied` and `ActionLifted`, the action's recent denials, lifted or not.
+    /// `ActionDenied` and `ActionLifted`, the action's recent denials, lifted or not. For
+    /// `SentBack`, all such requests.
     pub count: u32,
     /// The reported result of a run.
     pub result: Option<OperationResult>,

@@ -27,7 +27,7 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
         });
         endings.retain(|ending| match ending.kind {
             EndingKind::ActionChangeRequested => ending.time != sent_back.time,
-            EndingKind::SentBack => !is_repeated,
+            EndingKind::SentBack => !is_repeated || ending.count > 1,
             _ => true,
         });
     }
@@ -37,7 +37,9 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
         let time =
             Timestamp { seconds: ending.time.as_second(), nanos: ending.time.subsec_nanosecond() };
         let mut notice = describe(approval, ending, time);
-        if let Some(request) = &ending.request {
+        // Of several questions, the last one may be about something else.
+        let is_one_of_several = ending.kind == EndingKind::SentBack && ending.count > 1;
+        if !is_one_of_several && let Some(request) = &ending.request {
             notice.approval_id = request.id.to_string();
             notice.quote.clone_from(&request.quote);
         }
@@ -65,11 +67,7 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
             "Denial lifted",
             Message::at(&format!("An approver denied {operation}"), time, LIFTED),
         ),
-        EndingKind::ChangeRequested => objection(
-            NoticeKind::ChangeRequested,
-            "Change was requested",
-            Message::at(&format!("An approver asked for a change to {operation}"), time, "."),
-        ),
+        EndingKind::ChangeRequested => change_requested(operation, time),
         EndingKind::Revoked => objection(
             NoticeKind::RevokedBefore,
             "Revoked before",
@@ -110,19 +108,7 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
             "Earlier change request",
             Message::at(&format!("An approver asked for a change to {sibling}"), time, "."),
         ),
-        // It does not say that the question was answered, because only a person can judge that.
-        EndingKind::SentBack => Notice {
-            scope: NoticeScope::Request.into(),
-            ..warning(
-                NoticeKind::ActionChangeRequested,
-                "Follows a change request",
-                Message::at(
-                    "An approver sent back an earlier request from this requester",
-                    time,
-                    ". Check everything that differs from it.",
-                ),
-            )
-        },
+        EndingKind::SentBack => sent_back(time, ending.count),
         EndingKind::ActionRevoked => warning(
             NoticeKind::RecentRevocation,
             "Action revoked recently",
@@ -130,6 +116,37 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
         ),
         EndingKind::ActionFailed => sibling_failed(approval, sibling, time, ending.result),
     }
+}
+
+/// The notice that introduces the question with which an approver sent `earlier` back.
+pub fn question(approval: &Approval, earlier: &Approval) -> Notice {
+    let time = earlier.decide_time.unwrap_or_default();
+    let notice = if earlier.request_hash == approval.request_hash {
+        change_requested("this operation", time)
+    } else {
+        sent_back(time, 1)
+    };
+    Notice { approval_id: earlier.id.clone(), quote: earlier.close_reason.clone(), ..notice }
+}
+
+fn change_requested(operation: &str, time: Timestamp) -> Notice {
+    let message = Message::at(&format!("An approver asked for a change to {operation}"), time, ".");
+    objection(NoticeKind::ChangeRequested, "Change was requested", message)
+}
+
+/// It does not say that a question was answered, because only a person can judge that.
+fn sent_back(time: Timestamp, count: u32) -> Notice {
+    let message = if count > 1 {
+        let count = capped(count);
+        let event =
+            format!("Approvers sent back {count} requests from this requester here, the last");
+        Message::at(&event, time, ". Check everything that differs from them.")
+    } else {
+        let event = "An approver sent back an earlier request from this requester";
+        Message::at(event, time, ". Check everything that differs from it.")
+    };
+    let notice = warning(NoticeKind::ActionChangeRequested, "Follows a change request", message);
+    Notice { scope: NoticeScope::Request.into(), ..notice }
 }
 
 /// A warning that a person said no to this operation.

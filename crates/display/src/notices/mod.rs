@@ -16,6 +16,7 @@ use approval_core::approval::history::Ending;
 use self::time::Message;
 pub use self::{
     budget::balance,
+    history::question,
     scope::{heading, is_about_others, is_sent_back, rejected_id},
     shared::{SharedNotice, shared},
     time::{local_message, split_at_time},

@@ -62,8 +62,8 @@ pub fn is_about_others(notice: &Notice) -> bool {
     notice.scope() == NoticeScope::Action
 }
 
-/// Whether the notice names the request that this one follows, after an approver sent it back for a
-/// change. Pages and `show` compare the two.
+/// Whether the notice says that this request follows one or more that approvers sent back for a
+/// change. It names and quotes that request if there is only one.
 pub fn is_sent_back(notice: &Notice) -> bool {
     notice.kind() == NoticeKind::ActionChangeRequested && notice.scope() == NoticeScope::Request
 }

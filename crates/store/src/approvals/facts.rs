@@ -7,7 +7,10 @@ use approval_core::approval::{Approval, Request, history::Ending};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::history;
+use super::{
+    history,
+    questions::{SentBackRequest, sent_back_before},
+};
 use crate::{
     Store, StoreError,
     log::retention::clock,
@@ -29,6 +32,8 @@ pub struct FactsQuery<'a> {
     pub max_quote_chars: usize,
     /// The approval for which [`Facts::last_approved`] is read.
     pub to_compare: Option<&'a Approval>,
+    /// The request for which [`Facts::sent_back`] is read.
+    pub successor: Option<&'a Request>,
     /// The database's time, if the caller has already read it.
     pub now: Option<Timestamp>,
 }
@@ -47,6 +52,8 @@ pub struct Facts {
     /// The request for the same workspace and action that was most recently approved or used. Once
     /// [`FactsQuery::to_compare`] is no longer pending, later ones don't count.
     pub last_approved: Option<Uuid>,
+    /// The requests that were sent back before [`FactsQuery::successor`], newest first.
+    pub sent_back: Vec<SentBackRequest>,
 }
 
 impl Store {
@@ -72,20 +79,27 @@ impl Store {
                 None => Ok(None),
             }
         };
+        let sent_back = async {
+            match query.successor {
+                Some(request) => sent_back_before(&lease, request).await,
+                None => Ok(Vec::new()),
+            }
+        };
 
         // A cancelled page must not leave these statements to the connection's next user.
         lease.mark_broken();
-        let (now, paths, has_tree, last_approved, history) = tokio::try_join!(
+        let (now, paths, has_tree, last_approved, sent_back, history) = tokio::try_join!(
             biased;
             now,
             named_paths(&lease, namespace, &query.workspaces, query.named_levels),
             has_tree,
             last_approved,
+            sent_back,
             history::read(&lease, namespace, &query.pending, query.max_quote_chars),
         )?;
         lease.mark_healthy();
 
         let has_lost_commits = self.check_nothing_is_lost().is_err();
-        Ok(Facts { now, paths, has_tree, has_lost_commits, history, last_approved })
+        Ok(Facts { now, paths, has_tree, has_lost_commits, history, last_approved, sent_back })
     }
 }

@@ -34,10 +34,8 @@ use crate::{
 ///   operation: `refusal` has its latest one, unless a run has ended that. They are looked for
 ///   among the last [`MAX_COUNT`], each of which took a person's decision. The count of denials
 ///   skips the exact operation too.
-/// - `SENT_BACK` is looked for among the action's last [`MAX_COUNT`] requests for a change. No
-///   index has the time of an approval, so the one that ends it is looked for among that many of
-///   the first runs since, the last runs, and the workspace's newest requests. If it is missed,
-///   approvers only see a comparison for longer.
+/// - `SENT_BACK` is counted among the action's last [`MAX_COUNT`] requests for a change. Its kind
+///   is a subquery, so that the planner cannot choose the index of all workspaces' questions.
 /// - A failure of the exact operation is `FAILED` instead of `ACTION_FAILED`.
 /// - An erased request counts only among the action's endings, so the operation stays hidden. An
 ///   erased revocation does not count, because the index recognises it by the erased names.
@@ -195,11 +193,12 @@ CROSS JOIN LATERAL (
         ORDER BY d.deny_time DESC LIMIT 1
     ) AS d
     UNION ALL
-    SELECT 'SENT_BACK', sent.id, sent.time, 0 FROM (
-        SELECT d.id, d.time FROM (
+    (
+        SELECT 'SENT_BACK', d.id, d.time, count(*) OVER () FROM (
             SELECT d.approval_id AS id, d.deny_time AS time FROM approval_authority.denials AS d
             WHERE d.namespace = $1 AND d.workspace_id = q.workspace_id AND d.action = q.action
-                AND d.kind = 'CHANGE_REQUESTED' AND d.deny_time <= q.create_time
+                AND d.kind = (SELECT 'CHANGE_REQUESTED') AND d.deny_time <= q.create_time
+                AND d.deny_time > q.create_time - interval '24 hours'
             ORDER BY d.deny_time DESC LIMIT $7
         ) AS d
         WHERE (
@@ -208,36 +207,6 @@ CROSS JOIN LATERAL (
             FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = d.id
         )
         ORDER BY d.time DESC LIMIT 1
-    ) AS sent
-    WHERE NOT EXISTS (
-        SELECT later.decide_time FROM (
-            (
-                SELECT a.requested_by, a.on_behalf_of, a.action, a.state, a.decide_time
-                FROM approval_authority.approvals AS a
-                WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
-                    AND a.consumed_by IS NOT NULL AND a.consume_time > sent.time
-                ORDER BY a.consume_time LIMIT $7
-            )
-            UNION ALL
-            (
-                SELECT a.requested_by, a.on_behalf_of, a.action, a.state, a.decide_time
-                FROM approval_authority.approvals AS a
-                WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
-                    AND a.consumed_by IS NOT NULL AND a.consume_time > sent.time
-                ORDER BY a.consume_time DESC LIMIT $7
-            )
-            UNION ALL
-            (
-                SELECT a.requested_by, a.on_behalf_of, a.action, a.state, a.decide_time
-                FROM approval_authority.approvals AS a
-                WHERE a.namespace = $1 AND a.workspace_id = q.workspace_id
-                ORDER BY a.id DESC LIMIT $7
-            )
-        ) AS later
-        WHERE later.requested_by = q.requested_by AND later.on_behalf_of = q.on_behalf_of
-            AND later.action = q.action AND later.state <> 'DENIED'
-            AND later.decide_time > sent.time
-        OFFSET 0
     )
     UNION ALL
     (

@@ -30,6 +30,7 @@ pub mod listing;
 pub(super) mod locks;
 pub(super) mod newest;
 pub(super) mod pending;
+pub mod questions;
 pub mod requesters;
 pub(super) mod sizes;
 pub mod stats;

@@ -42,24 +42,31 @@ async fn denial_outlasts_a_lifted_one() {
 }
 
 /// Revokes, questions and denies one request each for an operation, and waits out the cooldown.
-async fn reject_in_every_way(fixture: &Fixture, number: u32) {
+/// Returns the id of the questioned request.
+async fn reject_in_every_way(fixture: &Fixture, number: u32) -> String {
     let Fixture { database, backend, alice, .. } = fixture;
     alice.revoke(&held(backend, call(number)).await, "Not now").await.unwrap();
-    alice.ask_for_change(&held(backend, call(number)).await, "Why?").await;
+    let questioned = alice.ask_for_change(&held(backend, call(number)).await, "Why?").await;
     alice.deny(&held(backend, call(number)).await).await;
     database.set_clock_offset("1 hour").await;
+    questioned.id
 }
 
 #[tokio::test]
 async fn approved_run_ends_the_warnings_about_its_own_operation() {
     let fixture = Fixture::new().await;
     let Fixture { backend, alice, .. } = &fixture;
-    reject_in_every_way(&fixture, 1).await;
+    let questioned = reject_in_every_way(&fixture, 1).await;
 
     let ran = execute(backend, alice, call(1)).await;
 
+    // Only the comparison with a question stays, for 24 hours.
     let again = held(backend, call(1)).await;
-    assert_eq!(notices(alice, &again).await, [(NoticeKind::AlreadyRan, true, ran)]);
+    let expected = [
+        (NoticeKind::ActionChangeRequested, true, questioned),
+        (NoticeKind::AlreadyRan, true, ran),
+    ];
+    assert_eq!(notices(alice, &again).await, expected);
 }
 
 #[tokio::test]
@@ -73,8 +80,8 @@ async fn other_operations_keep_their_warnings_after_an_approved_run() {
     let other = alice.get(&held(backend, call(2)).await).await.unwrap();
     let kinds: Vec<_> = other.notices().iter().map(|notice| notice.kind()).collect();
     let expected = [
-        NoticeKind::RecentDenials,
         NoticeKind::ActionChangeRequested,
+        NoticeKind::RecentDenials,
         NoticeKind::RecentRevocation,
     ];
     assert_eq!(kinds, expected);
@@ -86,11 +93,12 @@ async fn operations_own_endings_do_not_hide_older_ones_of_another_operation() {
     let Fixture { backend, alice, .. } = &fixture;
     let revoked = alice.revoke(&held(backend, call(2)).await, "Not now").await.unwrap().id;
     let denied = alice.deny(&held(backend, call(2)).await).await.id;
-    reject_in_every_way(&fixture, 1).await;
+    let questioned = reject_in_every_way(&fixture, 1).await;
 
     let ran = execute(backend, alice, call(1)).await;
 
     let expected = [
+        (NoticeKind::ActionChangeRequested, true, questioned),
         (NoticeKind::AlreadyRan, true, ran),
         (NoticeKind::RecentDenials, true, denied),
         (NoticeKind::RecentRevocation, true, revoked),
@@ -132,8 +140,8 @@ async fn later_rejection_of_a_variant_does_not_hide_the_operations_own() {
         alice.ask_for_change(&questioned, "Why?").await;
         expected.insert(0, (NoticeKind::ChangeRequested, true, questioned));
     }
-    // The variant is also the last request that was sent back.
-    expected.insert(0, (NoticeKind::ActionChangeRequested, true, expected[0].2.clone()));
+    // Both were sent back, so this notice names neither.
+    expected.insert(0, (NoticeKind::ActionChangeRequested, true, String::new()));
     let again = service.hold(exact).await.to_string();
 
     assert_eq!(notices(&alice, &again).await, expected);

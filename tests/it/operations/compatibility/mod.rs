@@ -7,6 +7,7 @@ mod directories;
 mod fixture;
 mod real_upgrade;
 mod releases;
+mod tables;
 
 use std::{fs, process::Stdio, time::Duration};
 

@@ -42,8 +42,14 @@ struct Line {
 }
 
 impl Earlier {
-    pub(crate) fn of_request(card: &Card, titles: &RejectedTitles) -> Self {
-        let notices = card.summary.notices().iter().filter(|notice| heading(notice).is_some());
+    /// Leaves out the notices that the page shows elsewhere.
+    pub(crate) fn of_request(
+        card: &Card,
+        titles: &RejectedTitles,
+        is_shown: impl Fn(&Notice) -> bool,
+    ) -> Self {
+        let notices = card.summary.notices().iter();
+        let notices = notices.filter(|notice| heading(notice).is_some() && !is_shown(notice));
         Self::new(notices.map(|notice| Line::new(notice, card, titles)).collect())
     }
 

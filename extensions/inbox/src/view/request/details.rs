@@ -22,7 +22,7 @@ use super::{
     approvers::Approvers,
     http_request::{self, HttpRequest, RowSection},
     overview::Overview,
-    sent_back::SentBack,
+    sent_back::{Questions, SentBackRequests},
 };
 use crate::view::{
     approval::{
@@ -56,7 +56,7 @@ pub(crate) struct OperationDetails {
     pub(crate) replaced_words: Option<Vec<String>>,
     pub(crate) highlight_groups: Vec<HighlightGroup>,
     pub(crate) comparison: Option<Comparison>,
-    pub(crate) sent_back: Option<SentBack>,
+    pub(crate) questions: Questions,
     /// The hosts whose addresses are links.
     pub(crate) link_hosts: Vec<String>,
     /// The requesters that the person can stop from here, each with the link to its stop page.
@@ -82,8 +82,12 @@ impl OperationDetails {
     }
 
     fn sent_back_screen_lines(&self) -> usize {
-        let Some(sent_back) = &self.sent_back else { return 0 };
-        screen_lines(&sent_back.question) + comparison_screen_lines(sent_back.comparison.as_ref())
+        let questions = self.questions.panels.iter().map(|panel| &panel.question);
+        questions
+            .map(|one| {
+                screen_lines(&one.notice.quote) + comparison_screen_lines(one.comparison.as_ref())
+            })
+            .sum()
     }
 
     /// Whether the warnings may have left the screen when the reader reaches the buttons.
@@ -127,7 +131,7 @@ impl OperationDetails {
     pub(crate) fn notices<'a>(&self, card: &'a Card) -> Vec<&'a Notice> {
         let mut notices: Vec<&Notice> = card.summary.notices().iter().collect();
         notices
-            .retain(|notice| notices::heading(notice).is_none() && !notices::is_sent_back(notice));
+            .retain(|notice| notices::heading(notice).is_none() && !self.questions.replace(notice));
         if self.shows_command_warnings() {
             notices.retain(|notice| notice.kind() != NoticeKind::DangerousCommand);
         }
@@ -157,6 +161,7 @@ pub(crate) struct FullRequest {
     pub(crate) approval: ApprovalView,
     /// The request to compare it with.
     pub(crate) earlier: Option<ApprovalView>,
+    pub(crate) sent_back: SentBackRequests,
     pub(crate) policy: Arc<Policy>,
     pub(crate) breadcrumbs: Vec<String>,
     /// Whether there are receipts, and the person may see all workspaces that this approval's
@@ -199,15 +204,11 @@ impl FullRequest {
         };
 
         let titles = self.rejected_titles(rejected);
+        let questions =
+            self.sent_back.lay_out((&self.card.summary, &operation.context), &layout_rule);
         let details = OperationDetails {
-            earlier: Earlier::of_request(&self.card, &titles),
-            sent_back: SentBack::new(
-                &self.card,
-                &operation.context,
-                rejected,
-                &titles,
-                &layout_rule,
-            ),
+            earlier: Earlier::of_request(&self.card, &titles, |notice| questions.replace(notice)),
+            questions,
             overview: self.overview,
             breadcrumbs: self.breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
