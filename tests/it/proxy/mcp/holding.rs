@@ -128,6 +128,22 @@ async fn waiting_call_asks_again_after_a_failover() {
 }
 
 #[tokio::test]
+async fn model_reads_the_question_in_the_denial_and_when_it_repeats_the_call() {
+    let tools = GatedTools::new().await;
+    let question = "An approver asked for a change: \"Dump it first\". Change the call, or do what \
+        they asked before you repeat it.";
+    let mut waiting = tools.around_cat(&[]);
+    waiting.send(write(1, "a.txt")).await;
+
+    tools.alice.ask_for_change(&tools.pending("a.txt").await.id, "Dump it first").await;
+    let denial = waiting.receive().await;
+    assert_eq!(text(&denial), format!("This attempt was not executed. {question}"));
+
+    let repeated = tools.around_cat(&["--wait", "0s"]).exchange(write(2, "a.txt")).await;
+    assert!(text(&repeated).ends_with(question), "{repeated}");
+}
+
+#[tokio::test]
 async fn closed_stdin_ends_the_wait() {
     let tools = GatedTools::new().await;
     let mut client = tools.around_cat(&["--wait", "1h"]);

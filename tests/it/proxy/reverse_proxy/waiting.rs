@@ -272,6 +272,29 @@ async fn waiter_asks_again_after_a_failover_unless_it_has_an_idempotency_key() {
 }
 
 #[tokio::test]
+async fn sender_reads_the_question_in_the_denial_and_when_it_repeats_the_request() {
+    let (api, admin) = gated_api().await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
+    let waiting = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    api.alice.ask_for_change(&api.alice.newest().await.id, "Dump it first").await;
+    let denial = waiting.await.unwrap();
+
+    let first = proxy.send("DELETE /brief/w2", &[], "").await;
+    api.alice.ask_for_change(&first.id(), "Dump it first").await;
+    let repeated = proxy.send("DELETE /brief/w2", &[], "").await;
+
+    for (answer, outcome) in [(denial, "403 denied"), (repeated, HELD)] {
+        let body = answer.json();
+        let message = body["message"].as_str().unwrap();
+        assert_eq!(answer.outcome(), outcome);
+        assert_eq!(body["change_requested"], true);
+        assert!(message.contains("asked for a change: \"Dump it first\". Change"), "{message}");
+        assert!(!message.contains("Repeat the same request"), "{message}");
+    }
+}
+
+#[tokio::test]
 async fn tool_call_does_not_wait_on_a_route_that_does() {
     let (api, admin) = gated_api().await;
     let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
