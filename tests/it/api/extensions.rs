@@ -128,9 +128,10 @@ async fn shutdown_finishes_work_in_order_and_aborts_background_tasks_last() {
     let database = Database::new().await;
     let (mut server, _) = bare_server(&database.url).await;
     let (steps, mut done) = mpsc::unbounded_channel();
-    let (ask_background, mut questions) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
-    server.add_background_task(async move {
-        while let Some(answer) = questions.recv().await {
+    let (ask_background, questions) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
+    let questions = std::sync::Arc::new(tokio::sync::Mutex::new(questions));
+    server.add_background_task("test", questions, |questions| async move {
+        while let Some(answer) = questions.lock().await.recv().await {
             answer.send(()).unwrap();
         }
     });
