@@ -188,10 +188,8 @@ fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {
             "the policy distrusts you, so you cannot decide or stop; ask the policy's maintainer";
         warnings.push(warning.to_owned());
     }
-    if !caller.may_approve() && caller.bindings().any(|binding| binding.role == Role::Approver) {
-        let warning = "you cannot approve, because your token lacks the claim that identifies you; \
-                       ask the operator to check the issuer's alias_claim";
-        warnings.push(warning.to_owned());
+    if caller.is_approver() {
+        warnings.extend(caller.missing_name_warning());
     }
     warnings.extend(caller.missing_groups_reason().map(str::to_owned));
     warnings

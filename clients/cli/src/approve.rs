@@ -287,6 +287,7 @@ fn check_may_approve(approval: &Approval) -> Result<(), CommandFailure> {
         Eligibility::SelfApproval
         | Eligibility::SamePerson
         | Eligibility::RequestedForCaller
+        | Eligibility::NoComparableName
         | Eligibility::LiftedByCaller => ErrorReason::SelfApproval,
         Eligibility::AlreadyCounted => ErrorReason::AlreadyCounted,
         Eligibility::GroupRequired => ErrorReason::GroupRequired,

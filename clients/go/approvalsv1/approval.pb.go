@@ -388,6 +388,9 @@ const (
 	// It was requested on their behalf, and they lifted someone else's denial of the
 	// operation, whose cooldown would still last.
 	Eligibility_ELIGIBILITY_LIFTED_BY_CALLER Eligibility = 14
+	// It could have been requested on their behalf, because their token has no name
+	// to compare with on_behalf_of.
+	Eligibility_ELIGIBILITY_NO_COMPARABLE_NAME Eligibility = 15
 )
 
 // Enum value maps for Eligibility.
@@ -408,6 +411,7 @@ var (
 		12: "ELIGIBILITY_REFUSED",
 		13: "ELIGIBILITY_TERMS_OUTDATED",
 		14: "ELIGIBILITY_LIFTED_BY_CALLER",
+		15: "ELIGIBILITY_NO_COMPARABLE_NAME",
 	}
 	Eligibility_value = map[string]int32{
 		"ELIGIBILITY_UNSPECIFIED":          0,
@@ -425,6 +429,7 @@ var (
 		"ELIGIBILITY_REFUSED":              12,
 		"ELIGIBILITY_TERMS_OUTDATED":       13,
 		"ELIGIBILITY_LIFTED_BY_CALLER":     14,
+		"ELIGIBILITY_NO_COMPARABLE_NAME":   15,
 	}
 )
 
@@ -563,8 +568,9 @@ const (
 	// An approver denied this operation, but the denial was lifted.
 	NoticeKind_NOTICE_KIND_DENIAL_LIFTED NoticeKind = 20
 	// An approver asked for a change to the same action in this workspace.
-	// With NOTICE_SCOPE_REQUEST, it is the last such request with this principal and
-	// on_behalf_of, and none of theirs was approved since: show what differs from it.
+	// With NOTICE_SCOPE_REQUEST, they asked this principal and on_behalf_of, in the 24 hours
+	// before the request. If they did so several times, approval_id and quote are empty.
+	// See ReaderView.sent_back_approval_ids.
 	NoticeKind_NOTICE_KIND_ACTION_CHANGE_REQUESTED NoticeKind = 21
 	// A run of the action in this workspace was reported as failed or unknown, and no
 	// run was approved after that report.
@@ -1798,8 +1804,17 @@ type ReaderView struct {
 	// approve it, if only DisplayHints.missing_groups can, or if the caller may not list
 	// its workspace.
 	PossibleApprovers *PossibleApprovers `protobuf:"bytes,10,opt,name=possible_approvers,json=possibleApprovers,proto3" json:"possible_approvers,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Whether the gate refuses every operation, because the database has lost commits or
+	// was restored. An approved request then cannot run, and may have run already.
+	DatabaseLostCommits bool `protobuf:"varint,11,opt,name=database_lost_commits,json=databaseLostCommits,proto3" json:"database_lost_commits,omitempty"`
+	// Only from GetApproval, for a pending request: the requests of the same principal,
+	// on_behalf_of and action that approvers sent back for a change in the 24 hours before
+	// it, in any workspace that the caller may list. The closest come first, but a requester
+	// can make any of them the closest. So show several, each with its question and what
+	// differs from it, and link the rest. At most 1,000.
+	SentBackApprovalIds []string `protobuf:"bytes,12,rep,name=sent_back_approval_ids,json=sentBackApprovalIds,proto3" json:"sent_back_approval_ids,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ReaderView) Reset() {
@@ -1884,6 +1899,20 @@ func (x *ReaderView) GetOnBehalfOfCaller() bool {
 func (x *ReaderView) GetPossibleApprovers() *PossibleApprovers {
 	if x != nil {
 		return x.PossibleApprovers
+	}
+	return nil
+}
+
+func (x *ReaderView) GetDatabaseLostCommits() bool {
+	if x != nil {
+		return x.DatabaseLostCommits
+	}
+	return false
+}
+
+func (x *ReaderView) GetSentBackApprovalIds() []string {
+	if x != nil {
+		return x.SentBackApprovalIds
 	}
 	return nil
 }
@@ -2347,7 +2376,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x12!\n" +
 	"\fbefore_count\x18\x03 \x01(\x05R\vbeforeCount\x12\x1f\n" +
 	"\vafter_count\x18\x04 \x01(\x05R\n" +
-	"afterCount\"\xbb\x03\n" +
+	"afterCount\"\xa4\x04\n" +
 	"\n" +
 	"ReaderView\x123\n" +
 	"\aapprove\x18\x01 \x01(\x0e2\x19.approvals.v1.EligibilityR\aapprove\x12-\n" +
@@ -2358,7 +2387,9 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x14compared_approval_id\x18\b \x01(\tR\x12comparedApprovalId\x12-\n" +
 	"\x13on_behalf_of_caller\x18\t \x01(\bR\x10onBehalfOfCaller\x12N\n" +
 	"\x12possible_approvers\x18\n" +
-	" \x01(\v2\x1f.approvals.v1.PossibleApproversR\x11possibleApproversJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xb1\x01\n" +
+	" \x01(\v2\x1f.approvals.v1.PossibleApproversR\x11possibleApprovers\x122\n" +
+	"\x15database_lost_commits\x18\v \x01(\bR\x13databaseLostCommits\x123\n" +
+	"\x16sent_back_approval_ids\x18\f \x03(\tR\x13sentBackApprovalIdsJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xb1\x01\n" +
 	"\x11PossibleApprovers\x12\x1e\n" +
 	"\n" +
 	"principals\x18\x01 \x03(\tR\n" +
@@ -2430,7 +2461,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x16POLICY_CHANGE_STRICTER\x10\x01\x12\x19\n" +
 	"\x15POLICY_CHANGE_REFUSED\x10\x02\x12\x19\n" +
 	"\x15POLICY_CHANGE_ALLOWED\x10\x03\x12\x1f\n" +
-	"\x1bPOLICY_CHANGE_MAYBE_ALLOWED\x10\x04*\xdf\x03\n" +
+	"\x1bPOLICY_CHANGE_MAYBE_ALLOWED\x10\x04*\x83\x04\n" +
 	"\vEligibility\x12\x1b\n" +
 	"\x17ELIGIBILITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ELIGIBILITY_ALLOWED\x10\x01\x12\x1b\n" +
@@ -2447,7 +2478,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1aELIGIBILITY_GROUP_REQUIRED\x10\v\x12\x17\n" +
 	"\x13ELIGIBILITY_REFUSED\x10\f\x12\x1e\n" +
 	"\x1aELIGIBILITY_TERMS_OUTDATED\x10\r\x12 \n" +
-	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*z\n" +
+	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e\x12\"\n" +
+	"\x1eELIGIBILITY_NO_COMPARABLE_NAME\x10\x0f*z\n" +
 	"\vNoticeScope\x12\x1c\n" +
 	"\x18NOTICE_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14NOTICE_SCOPE_REQUEST\x10\x01\x12\x1a\n" +

@@ -38,7 +38,7 @@ const (
 	// has no stopper role there either.
 	ErrorReason_ERROR_REASON_NOT_AN_APPROVER ErrorReason = 4
 	// The caller cannot approve: the same person requested it, or on_behalf_of
-	// mentions that person.
+	// mentions that person, or the caller's token has no name to compare with it.
 	ErrorReason_ERROR_REASON_SELF_APPROVAL ErrorReason = 5
 	// Deciding on this action requires a login within the last five minutes, and
 	// the caller's credential does not show one.

@@ -194,8 +194,9 @@ type ListApprovalsRequest struct {
 	// The previous page's next_page_token, which is opaque. All other fields
 	// except page_size must be the same, or the call is INVALID_ARGUMENT.
 	PageToken string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Only approvals whose requester or approver has this string in their name,
-	// ignoring case. Empty: all.
+	// Only approvals that this person requested, decided or changed, ignoring case.
+	// A complete email address or principal means that person, with the other names
+	// of their entry in the policy. Other text matches any part of a name. Empty: all.
 	Person string `protobuf:"bytes,8,opt,name=person,proto3" json:"person,omitempty"`
 	// Only what was requested or ran in the period that starts at this time. An
 	// approval ran when it was consumed. Unset: the period has no start.

@@ -258,9 +258,6 @@ type ListWorkspacesRequest struct {
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Only the workspaces with these ids, at most 1,000. Empty: all the caller may
 	// see. An id that is unknown, deleted or hidden from the caller is left out.
-	//
-	// Servers of version 0.1.0 ignore this field and list all workspaces, so check
-	// the ids in the response, and follow next_page_token.
 	WorkspaceIds  []string `protobuf:"bytes,4,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

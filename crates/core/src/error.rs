@@ -94,6 +94,13 @@ errors! {
          until that denial would have ended"
     )]
     LiftedByCaller => PermissionDenied, "SELF_APPROVAL";
+    /// The caller could be the person whom the request or the stop names.
+    #[error(
+        "your token has no email address or name that shows that this is not about you; ask the \
+         operator to add the claim email to the token, set the issuer's alias_claim, or list you in \
+         the policy's [[people]]"
+    )]
+    NoComparableName => PermissionDenied, "SELF_APPROVAL";
     /// The action requires a login within the last few minutes for each decision.
     #[error("deciding on this action requires a login within the last five minutes")]
     LoginRequired => PermissionDenied, "LOGIN_REQUIRED";
@@ -148,7 +155,8 @@ errors! {
     #[error("stopped by {by}: {reason}")]
     Stopped {
         id: Uuid,
-        by: Principal,
+        /// The principal, or its alias for a caller who may learn that.
+        by: String,
         reason: Text,
     } => FailedPrecondition, "STOPPED";
     /// The call's idempotency key was allowed once, and a stop prevents it from being replayed. The
@@ -156,7 +164,8 @@ errors! {
     #[error("this attempt was allowed before and may have run; stopped by {by}: {reason}")]
     StoppedAfterUse {
         id: Uuid,
-        by: Principal,
+        /// The principal, or its alias for a caller who may learn that.
+        by: String,
         reason: Text,
     } => FailedPrecondition, "STOPPED_AFTER_USE";
     /// A refusal of the action matches the operation.
@@ -313,14 +322,14 @@ impl Error {
     }
 
     pub fn stopped(stop: &Stop) -> Self {
-        Self::Stopped { id: stop.id, by: stop.stopped_by.clone(), reason: stop.reason.clone() }
+        Self::Stopped { id: stop.id, by: stop.stopped_by.to_string(), reason: stop.reason.clone() }
     }
 
     /// A stop that came after the attempt was allowed.
     pub fn stopped_after_use(stop: &Stop) -> Self {
         Self::StoppedAfterUse {
             id: stop.id,
-            by: stop.stopped_by.clone(),
+            by: stop.stopped_by.to_string(),
             reason: stop.reason.clone(),
         }
     }

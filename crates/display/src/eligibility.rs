@@ -22,6 +22,11 @@ pub fn ineligible(eligibility: Eligibility) -> &'static str {
             "You cannot approve, because this was requested for you or someone with your name. If \
              that is someone else, the policy must list you both"
         }
+        Eligibility::NoComparableName => {
+            "You cannot approve, because your sign-in has no email address or name that shows that \
+             this was requested for somebody else. Your operator can add the claim email, set \
+             alias_claim, or list you in the policy's [[people]]"
+        }
         Eligibility::AlreadyApproved => "You approved this request",
         Eligibility::AlreadyCounted => {
             "Someone with your name already approved this request. If that is someone else, the \

@@ -50,6 +50,9 @@ pub mod summary;
 mod time;
 pub mod workspace_names;
 
+/// The header in which the page tells `approvalctl login` what its token cannot approve.
+pub const LOGIN_WARNING_HEADER: &str = "approval-warning";
+
 /// Stands for a context that was erased.
 pub const ERASED: &str = "erased";
 

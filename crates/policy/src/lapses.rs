@@ -65,7 +65,13 @@ impl Policy {
     /// The policy of a server with these credentials. Until this is called, any principal may have
     /// a credential, with any groups of its authenticator.
     pub fn with_credentials(self, credentials: KnownCredentials) -> Self {
-        Self { credentials: Some(Arc::new(credentials)), ..self }
+        let people = Arc::new(self.people.with_issuers(credentials.issuers.clone()));
+        Self { people, credentials: Some(Arc::new(credentials)), ..self }
+    }
+
+    /// The policy of a server whose inbox page signs people in at this JWT issuer.
+    pub fn with_page_issuer(self, name: &str) -> Self {
+        Self { people: Arc::new(self.people.with_page_issuer(name)), ..self }
     }
 
     /// The [people](Self::people) with whom to count the verdicts of an approval. `path` is as for

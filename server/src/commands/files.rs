@@ -301,6 +301,10 @@ impl AccessFiles {
                     Some(listing) => policy.with_slack(listing),
                     None => policy,
                 };
+                let policy = match self.issuers.iter().find(|issuer| issuer.client_id.is_some()) {
+                    Some(issuer) => policy.with_page_issuer(&issuer.name),
+                    None => policy,
+                };
                 let access = Access::new(tokens, issuers, self.mtls, Arc::new(policy));
                 Ok(CheckedFiles { access, fingerprint, warnings })
             }

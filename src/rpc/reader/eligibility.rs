@@ -95,6 +95,7 @@ impl Reader<'_> {
             Err(Error::SelfApproval) => Eligibility::SelfApproval,
             Err(Error::SamePerson) => Eligibility::SamePerson,
             Err(Error::RequestedForCaller) => Eligibility::RequestedForCaller,
+            Err(Error::NoComparableName) => Eligibility::NoComparableName,
             Err(Error::AlreadyCounted { .. }) => Eligibility::AlreadyCounted,
             Err(Error::GroupRequired) => Eligibility::GroupRequired,
             // The caller has the role, so their principal and their alias are two people's.

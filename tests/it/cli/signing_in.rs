@@ -15,6 +15,7 @@ use crate::{
     port::unused_host,
     program::{bare, run},
     provider::{Provider, SECRET},
+    requests::{delete_workspace, for_person},
     server::{Process, ServerBuilder, policy_text},
 };
 
@@ -237,5 +238,28 @@ async fn a_login_needs_a_page_with_tls() {
         let refused = run(home.command(arguments)).await;
         assert_eq!(refused.code, Some(2), "{refused:?}");
         assert!(refused.err.contains(words), "{refused:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn terminal_without_the_address_is_warned_and_cannot_approve_for_a_person() {
+    let database = Database::new().await;
+    let (server, page, provider) = serve(&database).await;
+    let call = for_person("a.smith@corp.example", delete_workspace("w1"));
+    let own = server.caller("backend").await.require_pending(call).await;
+    *provider.forged.lock() = json!({ "email": null });
+    *provider.userinfo.lock() = json!({ "sub": "alice", "email": "a.smith@corp.example" });
+    let home = Home::new();
+    let address = server.address.to_string();
+
+    let login = home.logs_in(&[&page], Url::to_string).await;
+    let status = run(home.command(&["status", "--server", &address])).await;
+    let approve = ["approve", &own.id, "--request-hash", &own.request_hash, "--server", &address];
+    let refused = run(home.command(&approve)).await;
+
+    assert_eq!(login.code, Some(0));
+    assert_eq!(refused.code, Some(5), "{refused:?}");
+    for text in [login.err, status.out, refused.err] {
+        assert!(text.contains("alias_claim") && text.contains("[[people]]"), "{text}");
     }
 }

@@ -12,6 +12,7 @@ use crate::{
     edit::{Edit, inline},
     port::unused_host,
     provider::{CLIENT, SECRET, config},
+    requests::{delete_workspace, for_person},
     server::{Process, ServerBuilder, policy_text},
     tool::{listening, tool},
 };
@@ -26,7 +27,7 @@ struct Site {
     inbox: SocketAddr,
     request_url: String,
     _provider: Child,
-    _server: Process,
+    server: Process,
 }
 
 impl Site {
@@ -56,7 +57,7 @@ impl Site {
 
         let id = server.caller("backend").await.require_pending_id("w1", "wipe").await;
         let request_url = format!("http://{inbox}/approvals/{id}");
-        Self { inbox, request_url, _provider: node, _server: server }
+        Self { inbox, request_url, _provider: node, server }
     }
 }
 
@@ -131,4 +132,25 @@ async fn page_without_access_can_be_reloaded() {
     phone.see("You are signed in as corp:nobody").await;
     let address = format!("http://{}/no-access?next=%2Fhistory", site.inbox);
     assert_eq!(phone.run("return page.url()").await, address);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn address_that_is_only_in_the_userinfo_tells_her_request_from_others() {
+    let mut phone = Browser::new(PHONE).await;
+    let site = Site::start(false).await;
+    let backend = site.server.caller("backend").await;
+    let page_for = async |person: &str, workspace: &str| {
+        let held = backend.require_pending(for_person(person, delete_workspace(workspace))).await;
+        format!("http://{}/approvals/{}", site.inbox, held.id)
+    };
+
+    phone.open(&page_for("a.smith@corp.example", "w2").await).await;
+    phone.run(LOG_IN).await;
+    phone.press("button", "Continue").await;
+    phone.see("this was requested for you").await;
+
+    phone.open(&page_for("kim@corp.example", "w3").await).await;
+    phone.press("button", "Approve once").await;
+    phone.see("Approved, not used yet").await;
 }

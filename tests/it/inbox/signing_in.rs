@@ -23,7 +23,7 @@ fn alice_approves(namespace: &str, workspace: &str) -> String {
 
 /// Alice follows a request's link. Her groups are only in the userinfo, which fails once.
 async fn log_in_while_userinfo_fails(site: &OidcInbox, browser: &mut Browser) {
-    *site.provider.forged.lock() = json!({ "groups": null });
+    *site.provider.forged.lock() = json!({ "groups": null, "email": null });
     *site.provider.userinfo.lock() = json!({ "sub": "alice", "groups": ["approvers"] });
     *site.provider.next_failure.lock() = Some(("/userinfo", StatusCode::BAD_GATEWAY, "away"));
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use approval_api::escape::Sentence;
-use approval_display::confirmation_code;
+use approval_display::{LOGIN_WARNING_HEADER, confirmation_code};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Args;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
@@ -73,11 +73,14 @@ impl Login {
         open_in_browser(&url);
 
         let code = browser::code(listener).await;
-        let token = redeem(&page, &code, &verifier).await?;
+        let Redeemed { token, warning } = redeem(&page, &code, &verifier).await?;
         stored::write(&page, &token)?;
 
         let until = times::moment(stored::expire_time(&token));
         plain(&format!("You are logged in until {until}.\n"))?;
+        if let Some(warning) = warning {
+            print_stderr(&format!("Warning: {}", Sentence(&warning)));
+        }
         if let Some(variable) = environment::credential_variable() {
             print_stderr(&format!("{variable} is set and overrides this login: unset it"));
         }
@@ -113,8 +116,18 @@ fn open_in_browser(url: &str) {
     }
 }
 
+struct Redeemed {
+    token: String,
+    /// Why the token cannot approve all that its holder's role allows.
+    warning: Option<String>,
+}
+
 /// Exchanges the code for the ID token.
-async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String, CommandFailure> {
+async fn redeem(
+    page: &InboxOrigin,
+    code: &str,
+    verifier: &str,
+) -> Result<Redeemed, CommandFailure> {
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("code", code).append_pair("verifier", verifier);
     let request = page
@@ -129,10 +142,12 @@ async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String
     let status = response.status();
     let kind = response.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let is_text = kind.is_some_and(|kind| kind.starts_with(b"text/plain"));
+    let warning = response.headers().get(LOGIN_WARNING_HEADER).and_then(|it| it.to_str().ok());
+    let warning = warning.map(str::to_owned);
     let text = response.text().await.map_err(|error| cannot_reach(page, error))?;
 
     match (is_text, status.is_success()) {
-        (true, true) => Ok(text),
+        (true, true) => Ok(Redeemed { token: text, warning }),
         (true, false) => Err(refused(Sentence(&text))),
         (false, _) => Err(refused(format_args!("{page}/token returned {status}"))),
     }

@@ -31,6 +31,19 @@ pub(super) fn may_approve(
     }
 }
 
+/// Checks that [`may_approve`] could have recognised the person in `on_behalf_of`. It applies to a
+/// new verdict, and never to one that is counted.
+pub(super) fn check_recognisable(
+    request: &Request,
+    approver: &Actor,
+    people: &People,
+) -> Result<(), Error> {
+    match &request.operation.on_behalf_of {
+        Some(person) if !request.self_approval => people.check_comparable(person, approver),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Rejects an approver whom the policy distrusts, or whose principal and alias it lists as
 /// different people. Then rejects the requester: the person behind the calling principal, and the
 /// person in `on_behalf_of`.

@@ -1,11 +1,11 @@
 //! Stops: while one is active, nothing in its scope is allowed.
 
-use approval_api::names::{OnBehalfOf, WorkspaceId};
+use approval_api::names::{OnBehalfOf, Principal, WorkspaceId};
 use jiff::Timestamp;
 
 use super::{
     Approval, CancelCause, PartialApproval,
-    people::{Actor, People},
+    people::{Actor, People, comparable::contains_address},
     transition::Command,
 };
 pub use crate::model::stop::{EVERYWHERE, Stop, StopEvent, is_everywhere};
@@ -100,6 +100,7 @@ impl Stop {
     /// - [`Error::OwnStop`] if it may name them.
     /// - [`Error::OwnMergedStop`] if it is merged, and any active stop may name them. Other stops
     ///   lack this rule, or an approver could lock out colleagues by naming them.
+    /// - [`Error::NoComparableName`] if their token has no name to compare with such a stop's.
     pub fn check_resumer(
         &self,
         resumer: Option<&Actor>,
@@ -113,8 +114,21 @@ impl Stop {
         } else if self.is_merged && active.iter().any(|stop| stop.may_target(resumer, people)) {
             Err(Error::OwnMergedStop)
         } else {
-            Ok(())
+            let merged = if self.is_merged { active } else { &[] };
+            [self]
+                .into_iter()
+                .chain(merged)
+                .try_for_each(|stop| stop.check_comparable(resumer, people))
         }
+    }
+
+    /// A principal is compared with the resumer's own, so it needs no other name.
+    fn check_comparable(&self, resumer: Option<&Actor>, people: &People) -> Result<(), Error> {
+        let (Some(name), Some(resumer)) = (&self.requester, resumer) else { return Ok(()) };
+        if Principal::parse(name.as_str()).is_ok() && !contains_address(name.as_str()) {
+            return Ok(());
+        }
+        people.check_comparable(name, resumer)
     }
 
     /// Whether this stop names a requester who may be `resumer`. An unidentified resumer (`None`)
@@ -163,7 +177,7 @@ impl Stop {
 
 #[cfg(test)]
 mod tests {
-    use approval_api::names::{Alias, Namespace, Principal, Text};
+    use approval_api::names::{Alias, Namespace, Text};
     use uuid::Uuid;
 
     use super::*;
@@ -294,6 +308,26 @@ mod tests {
             assert_eq!(stop.check_resumer(Some(&resumer), &[], &nobody), Err(Error::OwnStop));
         }
         assert_eq!(stop.check_resumer(Some(&Actor::example("kim")), &[], &nobody), Ok(()));
+    }
+
+    #[test]
+    fn stop_of_a_person_is_resumed_only_with_a_comparable_name() {
+        let people =
+            People::default().with_issuers(["corp".into()].into()).with_page_issuer("corp");
+        let nameless = Actor::new(Principal::parse("corp:00u1").unwrap(), None);
+
+        for (stopped, expected) in [
+            ("sam@corp.example", Err(Error::NoComparableName)),
+            ("sam", Err(Error::NoComparableName)),
+            ("tokens:agent", Ok(())),
+            ("", Ok(())),
+        ] {
+            let stop = stop_of(stopped);
+            assert_eq!(stop.check_resumer(Some(&nameless), &[], &people), expected, "{stopped}");
+
+            let merged = Stop { is_merged: true, ..stop_of("") };
+            assert_eq!(merged.check_resumer(Some(&nameless), &[stop], &people), expected);
+        }
     }
 
     #[test]

@@ -68,11 +68,6 @@ impl ClaimedNames {
         self.0.is_empty()
     }
 
-    /// Whether one of the names is an email address, or looks like one.
-    pub fn has_address(&self) -> bool {
-        self.iter().any(|name| name.contains('@'))
-    }
-
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(Alias::as_str)
     }

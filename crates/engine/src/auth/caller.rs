@@ -10,13 +10,13 @@ use approval_api::{
 use approval_core::{
     approval::{
         Decision, Operation, Request,
-        people::{Actor, ClaimedNames},
+        people::{Actor, ClaimedNames, comparable::MissingName},
         signature::Signature,
         transition::Command,
     },
     error::Error,
 };
-use approval_policy::{Binding, Policy};
+use approval_policy::{Binding, Policy, Role};
 use approval_runtime::certificate::Certificate;
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -155,6 +155,30 @@ impl Caller {
     /// Whether its credential is sufficient to approve.
     pub fn may_approve(&self) -> bool {
         self.may_approve
+    }
+
+    /// Whether it has the role of an approver anywhere.
+    pub fn is_approver(&self) -> bool {
+        self.bindings().any(|binding| binding.role == Role::Approver)
+    }
+
+    /// Which requests its token lacks the names to approve, and the remedy.
+    pub fn missing_name_warning(&self) -> Option<String> {
+        if !self.may_approve {
+            let warning = "you cannot approve, because your token lacks the claim that identifies \
+                           you; ask the operator to check the issuer's alias_claim";
+            return Some(warning.to_owned());
+        }
+
+        let (person, name) = match self.policy.people().missing_name(&self.actor())? {
+            MissingName::Address => ("an email address", "no address"),
+            MissingName::Any => ("somebody", "no address or name"),
+        };
+        Some(format!(
+            "you cannot approve requests that are made for {person}, because your token has {name} \
+             to compare; ask the operator to add the claim email to the token, set the issuer's \
+             alias_claim, or list you in the policy's [[people]]"
+        ))
     }
 
     /// When the person logged in, if the credential shows it.

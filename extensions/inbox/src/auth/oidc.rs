@@ -12,7 +12,7 @@ use std::{
 };
 
 use approval_api::{escape::Visible, text_file};
-use approval_core::error::Error;
+use approval_core::{approval::people::comparable::contains_address, error::Error};
 use approval_runtime::telemetry::outage::Outage;
 use approval_service::{
     extension::{
@@ -285,7 +285,7 @@ impl OidcProvider {
         let mut userinfo_failure = None;
         let lacks_names = identity.missing_groups_reason.is_some()
             || !identity.may_approve
-            || !identity.claimed_names.has_address();
+            || !has_address(&identity);
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(&token)).await {
                 Ok(userinfo) => {
@@ -297,8 +297,7 @@ impl OidcProvider {
                     tracing::warn!(%failure, "cannot read the userinfo of a login");
                     userinfo_failure = Some(failure);
                     // Without their address, the person could approve their own request.
-                    identity.may_approve &=
-                        identity.alias.is_some() || identity.claimed_names.has_address();
+                    identity.may_approve &= identity.alias.is_some() || has_address(&identity);
                 }
             }
         }
@@ -464,6 +463,10 @@ impl OidcProvider {
         let why = format!("something unexpected at column {}", error.column());
         LoginError::Refused(self.name.clone(), why)
     }
+}
+
+fn has_address(identity: &Identity) -> bool {
+    identity.claimed_names.iter().any(contains_address)
 }
 
 /// Unlike plain HTTP Basic, OAuth form-encodes both parts first (RFC 6749, section 2.3.1).

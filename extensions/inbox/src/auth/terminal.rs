@@ -3,17 +3,18 @@
 
 use std::sync::Arc;
 
-use approval_display::confirmation_code;
+use approval_display::{LOGIN_WARNING_HEADER, confirmation_code};
 use askama::Template;
 use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
+use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::{
-    oidc::{LoginError, OidcProvider},
+    oidc::{LoggedIn, LoginError, OidcProvider},
     pending_login::TERMINAL_PREFIX,
 };
 use crate::{
@@ -98,7 +99,28 @@ pub(crate) async fn issue_token(
         Err(failure) => Err(failure),
     };
     match logged_in {
-        Ok(logged_in) => Ok(logged_in.token.into_response()),
+        Ok(logged_in) => {
+            let warning = warning(&inbox, &logged_in).await;
+            let header = warning.map(|warning| [(LOGIN_WARNING_HEADER, warning)]);
+            Ok((header, logged_in.token).into_response())
+        }
         Err(failure) => Err((StatusCode::BAD_GATEWAY, failure.to_string()).into_response()),
+    }
+}
+
+/// What an approver cannot do in the terminal, which gets the ID token without the userinfo.
+async fn warning(inbox: &Inbox, logged_in: &LoggedIn) -> Option<String> {
+    let now = Timestamp::now();
+    let on_page = inbox.sign_in.caller(logged_in.identity.clone(), None, now).ok()?;
+    let in_terminal = inbox.sign_in.holder_of(&logged_in.token, now).await.ok()?;
+
+    if in_terminal.is_approver() {
+        in_terminal.missing_name_warning()
+    } else if on_page.is_approver() {
+        let warning = "you can approve only on the inbox page, because your token lacks your \
+                       groups; ask the operator to add them to the ID token";
+        Some(warning.to_owned())
+    } else {
+        None
     }
 }

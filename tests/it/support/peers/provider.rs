@@ -36,7 +36,8 @@ pub struct Provider {
     logins: Mutex<HashMap<String, PendingLogin>>,
     /// Overrides for the claims of the next ID tokens.
     pub forged: Mutex<Value>,
-    /// The provider's userinfo response.
+    /// The provider's userinfo response. If it is null when a server first asks, there is no such
+    /// endpoint.
     pub userinfo: Mutex<Value>,
     /// An endpoint's path, and the status and the error code with which it fails once.
     pub next_failure: Mutex<Option<(&'static str, StatusCode, &'static str)>>,
@@ -116,11 +117,12 @@ pub fn config(issuer: &str, inbox: SocketAddr) -> String {
 
 async fn discovery(State(provider): State<Arc<Provider>>) -> String {
     let issuer = &provider.issuer;
+    let has_userinfo = !provider.userinfo.lock().is_null();
     json!({
         "issuer": issuer,
         "authorization_endpoint": format!("{issuer}/authorize"),
         "token_endpoint": format!("{issuer}/token"),
-        "userinfo_endpoint": format!("{issuer}/userinfo"),
+        "userinfo_endpoint": has_userinfo.then(|| format!("{issuer}/userinfo")),
         "claims_parameter_supported": true,
     })
     .to_string()
@@ -164,7 +166,7 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
     let now = Timestamp::now().as_second();
     let mut claims = json!({
         "iss": provider.issuer, "aud": CLIENT, "sub": name, "groups": ["approvers"], "nonce": asked["nonce"],
-        "iat": now, "exp": now + 3600, "auth_time": now,
+        "iat": now, "exp": now + 3600, "auth_time": now, "email": format!("{name}@corp.example"),
     });
     for (claim, value) in provider.forged.lock().as_object().unwrap() {
         claims[claim] = value.clone();

@@ -21,6 +21,7 @@ use super::case_fold::fold;
 pub use crate::model::actor::{Actor, ClaimedNames, Person};
 
 mod claimed_names;
+pub mod comparable;
 mod disjoint_sets;
 pub mod filter;
 mod index;
@@ -49,6 +50,9 @@ pub struct People {
     lapses: Vec<Lapse>,
     /// See [`People::with_slack`].
     has_slack: bool,
+    /// See [`People::with_issuers`].
+    issuers: Arc<BTreeSet<String>>,
+    page_issuer: Option<Arc<str>>,
 }
 
 /// Something that an approver had when they gave their verdict, and has lost since.

@@ -180,7 +180,10 @@ fn revoke(
         // This closes the request before anybody can deny it with a cooldown. So it needs the same
         // checks as a denial with `allow_retry`.
         State::Pending if !is_identified => return Err(Error::NotAnApprover),
-        State::Pending => quorum::may_approve(&approval.request, approver, people)?,
+        State::Pending => {
+            quorum::may_approve(&approval.request, approver, people)?;
+            quorum::check_recognisable(&approval.request, approver, people)?;
+        }
         // Revoking is idempotent, even if another approver revoked first.
         State::Revoked => return Ok(None),
         State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Cancelled => {
@@ -203,6 +206,13 @@ fn lift_denial(
         Err(Error::RequestedForCaller) if is_denied_by(approval, approver) => {}
         checked => checked?,
     }
+    // Also with `self_approval`, which lets nobody overrule a denial of their own request.
+    if let Some(person) = &approval.request.operation.on_behalf_of
+        && !is_denied_by(approval, approver)
+    {
+        people.check_comparable(person, approver)?;
+    }
+
     match (approval.state(), approval.status.cooldown_end) {
         // A request for a change has no cooldown, even if the clock has stepped back before it.
         (State::Denied, _) if approval.is_change_requested() => Ok(None),

@@ -33,7 +33,8 @@ pub(super) fn record(
 ) -> Result<Option<Event>, Error> {
     let Submission { verdict, request_hash, seen_run } = submission;
     let request = &approval.request;
-    if verdict.decision == Decision::Approve || verdict.allow_retry {
+    let can_permit = verdict.decision == Decision::Approve || verdict.allow_retry;
+    if can_permit {
         quorum::may_approve(request, &verdict.actor(), people)?;
     }
     if request_hash.is_some_and(|shown| shown != request.operation.request_hash) {
@@ -45,6 +46,11 @@ pub(super) fn record(
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
     }
+    // After the check for a repeat, because the first verdict may predate this rule.
+    if can_permit {
+        quorum::check_recognisable(request, &verdict.actor(), people)?;
+    }
+
     match verdict.decision {
         Decision::Deny => Ok(Some(deny(approval, &verdict))),
         Decision::Approve => {

@@ -81,6 +81,10 @@ pub(super) fn obstacle(details: &StopDetails) -> Option<&'static str> {
         Error::OwnStop | Error::OwnMergedStop => {
             "This stop may apply to you, so somebody else must resume it."
         }
+        Error::NoComparableName => {
+            "This stop may apply to you, because your sign-in has no email address or name to \
+             compare. Somebody else must resume it."
+        }
         _ => "Only an admin, or an approver of all actions there, can resume this stop.",
     })
 }

@@ -93,15 +93,18 @@ async fn nobody_approves_a_request_for_a_name_in_their_token() {
 }
 
 #[tokio::test]
-async fn token_without_any_name_can_still_approve() {
+async fn token_without_any_name_approves_for_an_id_but_not_for_an_address() {
     let company = Company::new().await;
-    let id = company.request_for("sam@example.com", "w1").await;
+    let nameless = company.login("00u2", json!({})).await;
+    let for_address = company.request_for("sam@example.com", "w1").await;
+    let for_id = company.request_for("00u1", "w2").await;
 
-    let approval = company.login("00u2", json!({})).await.approve(&id).await;
+    let result = nameless.decide(&for_address, Decision::Approve).await;
 
-    assert_eq!(approval.state(), ApprovalState::Approved);
-    let call = for_person("sam@example.com", delete_workspace("w1"));
-    company.fixture.backend.require_approved(call).await;
+    let error = assert_error(result, Code::PermissionDenied, "SELF_APPROVAL");
+    assert!(error.message().contains("alias_claim"), "{error:?}");
+    assert_eq!(nameless.deny(&for_address).await.state(), ApprovalState::Denied);
+    assert_eq!(nameless.approve(&for_id).await.state(), ApprovalState::Approved);
 }
 
 #[tokio::test]

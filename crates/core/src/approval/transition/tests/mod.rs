@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod commands;
+mod comparable_names;
 mod denials;
 mod groups;
 mod revocations;
