@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use approval_api::{
-    escape::{is_invisible, quoted},
+    escape::{is_blank, is_misleading, quoted},
     names::Action,
 };
 use approval_core::approval::Operation;
@@ -281,18 +281,27 @@ impl Policy {
     }
 }
 
+/// Keyboards add these to emoji such as ⚠, and to text in many scripts. They only choose a glyph, a
+/// place for a line break or the side of a punctuation mark, and terminals and chats would get them
+/// as escapes.
+fn is_typographic_hint(c: char) -> bool {
+    let selects_glyph =
+        matches!(c, '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}');
+    let guides_line_break = matches!(c, '\u{ad}' | '\u{200b}' | '\u{2060}');
+    let marks_direction = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}');
+    selects_glyph || guides_line_break || marks_direction
+}
+
 impl TryFrom<String> for Title {
     type Error = InvalidValue;
 
     fn try_from(text: String) -> Result<Self, InvalidValue> {
-        // Keyboards add these to emoji such as ⚠. They only choose a style, and terminals and chats
-        // would get them as escapes.
-        let text = text.replace(['\u{fe0e}', '\u{fe0f}'], "");
+        let text = text.replace(is_typographic_hint, "");
 
-        if text.trim().is_empty() || text.chars().count() > MAX_TITLE_CHARS {
+        if is_blank(&text) || text.chars().count() > MAX_TITLE_CHARS {
             return Err(format!("a title must have 1 to {MAX_TITLE_CHARS} characters").into());
         }
-        if text.chars().any(|c| c.is_control() || is_invisible(c)) {
+        if text.contains(is_misleading) {
             return Err(
                 "a title must not contain control characters or invisible characters".into()
             );
@@ -362,6 +371,22 @@ mod tests {
             &"{workspace}".repeat(10),
         ] {
             assert!(Title::try_from(refused.to_owned()).is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn title_takes_what_people_type_but_nothing_that_reorders_it() {
+        for (typed, kept) in [
+            ("🧑\u{200d}💻 ⚠\u{fe0f}", "🧑\u{200d}💻 ⚠"),
+            ("پاک\u{200c}سازی\u{200f}", "پاک\u{200c}سازی"),
+            ("Déployer\u{a0}:", "Déployer\u{a0}:"),
+            ("葛\u{e0100} ลบ\u{200b}ข้อมูล Lösch\u{ad}auftrag", "葛 ลบข้อมูล Löschauftrag"),
+        ] {
+            let title = Title::try_from(format!("{typed} {{workspace}}")).unwrap();
+            assert_eq!(title.as_str(), format!("{kept} {{workspace}}"));
+        }
+        for typed in ["\u{202e}", "\u{2066}", "\u{1b}", "\n"] {
+            assert!(Title::try_from(format!("a{typed} {{workspace}}")).is_err(), "{typed:?}");
         }
     }
 
