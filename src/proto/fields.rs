@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use approval_api::{
     digest::{Context, RequestHash},
-    names::{Namespace, Text, WorkspaceId},
+    names::{NameError, Namespace, Text, WorkspaceId},
     proto,
 };
 use approval_core::{
@@ -26,6 +26,16 @@ const MAX_VIOLATIONS_PER_LIST: usize = 20;
 
 /// The maximum number of values in a list of enums.
 const MAX_ENUM_VALUES: usize = 100;
+
+/// Parses anybody's reason or note, and masks its secrets. A secret never makes it fail.
+///
+/// Call it where the text enters, before a passkey signs it. Never call it on stored text, whose
+/// signature must still verify after the rules for secrets have changed.
+pub fn parse_free_text(text: &str) -> Result<Text, NameError> {
+    let text = Text::parse(text)?;
+    // A mask can be longer than its secret.
+    Text::parse(mask(text.as_str()).chars().take(Text::MAX_CHARS).collect::<String>())
+}
 
 /// Collects the violations in a request.
 #[derive(Debug)]
@@ -87,9 +97,9 @@ impl FieldParser {
         self.check("approval_id", Uuid::try_parse(text).map_err(|_| "must be a UUID".to_owned()))
     }
 
-    /// A string that must not be blank.
+    /// Like [`Self::free_text`], but it must not be blank.
     pub fn required_text(&mut self, field: &str, text: &str, why: &str) -> Option<Text> {
-        let text = self.check(field, Text::parse(text))?;
+        let text = self.free_text(field, text)?;
         if text.is_blank() {
             self.refuse(field, why);
             return None;
@@ -104,15 +114,12 @@ impl FieldParser {
 
     /// The optional description of an operation's result.
     pub fn detail(&mut self, text: &str) -> Option<Text> {
-        self.requester_text("detail", text)
+        self.free_text("detail", text)
     }
 
-    /// Free text from a requester, with its secrets masked. No hash covers it.
-    pub fn requester_text(&mut self, field: &str, text: &str) -> Option<Text> {
-        let text = self.check(field, Text::parse(text))?;
-        // A mask can be longer than its secret.
-        let masked: String = mask(text.as_str()).chars().take(Text::MAX_CHARS).collect();
-        self.check(field, Text::parse(masked))
+    /// See [`parse_free_text`].
+    pub fn free_text(&mut self, field: &str, text: &str) -> Option<Text> {
+        self.check(field, parse_free_text(text))
     }
 
     pub fn stop_id(&mut self, text: &str) -> Option<Uuid> {

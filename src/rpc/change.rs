@@ -33,7 +33,7 @@ impl ApprovalService {
         let (namespace, id, reason) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
             let id = fields.approval_id(&request.approval_id);
-            let reason = fields.requester_text("reason", &request.reason);
+            let reason = fields.free_text("reason", &request.reason);
             Some((namespace?, id?, reason?))
         })?;
         let command = Command::Withdraw { requester: caller.principal().clone(), reason };

@@ -44,7 +44,7 @@ impl NewVerdict {
     ) -> Option<Self> {
         let reason = match decision {
             Some(Decision::Deny) => fields.required_text("reason", reason, "is required to deny"),
-            Some(Decision::Approve) | None => fields.check("reason", Text::parse(reason)),
+            Some(Decision::Approve) | None => fields.free_text("reason", reason),
         };
         let request_hash = fields.request_hash(request_hash);
         let last_run = fields.last_run_id(last_run_id);

@@ -138,7 +138,7 @@ impl ParsedRequire {
             let workspace_id =
                 fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
             let action = fields.check("action", Action::parse(&request.action));
-            let reason = fields.requester_text("reason", &request.reason);
+            let reason = fields.free_text("reason", &request.reason);
             let context = fields.context(request.context);
             let key = fields.optional("idempotency_key", &request.idempotency_key, |key| {
                 IdempotencyKey::parse(key)

@@ -10,7 +10,7 @@ use approval_api::{
 use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop};
 use approval_display as display;
 use approval_display::short_id;
-use approval_service::proto::convert;
+use approval_service::proto::{convert, fields::parse_free_text};
 use approval_store::{Store, schema::role::LogPrivileges, stops::restore::Resumed};
 
 use crate::{commands::open_store::open_as_owner, config::Config};
@@ -37,7 +37,7 @@ pub(super) struct ForceResume {
 }
 
 fn reason(text: &str) -> Result<Text, String> {
-    let reason = Text::parse(text).map_err(|error| error.to_string())?;
+    let reason = parse_free_text(text).map_err(|error| error.to_string())?;
     if reason.is_blank() { Err("must not be blank".to_owned()) } else { Ok(reason) }
 }
 
