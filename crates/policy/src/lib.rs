@@ -86,6 +86,8 @@ pub struct Rule {
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
     pub fields: FieldTypes,
+    /// Fields, or paths such as `env.value`, that are not searched for secrets.
+    pub stored_as_sent: Vec<String>,
     /// The rules that classify shell commands in context fields. All actions have the same rules.
     pub shell_rules: Arc<RuleSet>,
     /// Conditions under which the action is refused. They come before the cases.
@@ -144,6 +146,7 @@ impl Default for Rule {
             approvals_required: 1,
             approvers_from: Vec::new(),
             fields: FieldTypes::new(),
+            stored_as_sent: Vec::new(),
             shell_rules: Arc::default(),
             refusals: Vec::new(),
             cases: Vec::new(),
@@ -372,7 +375,7 @@ impl Policy {
 
         let mut requirement = self.choose_terms(rule, operation, proxied, placement);
         if let Requirement::Gated(terms) = &mut requirement {
-            terms.secret_fields = secrets::refused_fields(&rule.fields, operation);
+            terms.secret_fields = secrets::refused_fields(rule, operation);
         }
         Ok(requirement)
     }

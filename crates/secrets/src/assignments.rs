@@ -1,32 +1,19 @@
 //! Recognises a secret within a text by the name before it, as in `DB_PASSWORD=hunter2`.
 //!
 //! The text can be source code or prose, where `password=password` and `password: required` hold no
-//! secret. So a value must have letters and digits, unless it follows an environment variable, an
-//! option or a URL's parameter.
+//! secret. So a value must be quoted or have letters and digits, unless it follows an environment
+//! variable, an option or a URL's parameter.
 
 use std::ops::Range;
 
 use memchr::memchr2_iter;
 
 use crate::{
-    names::{Place, is_secret},
-    values::{has_letters_and_digits, is_named_secret},
+    encoding::{COLOUR, after_escape},
+    names::{Place, ends_with_any, is_name_char, is_secret},
+    pairs, sql,
+    values::{has_both_cases, has_letters_and_digits, is_doubtful, is_named_secret, is_random},
 };
-
-/// Ways to read a variable without writing `$NAME`.
-const INDIRECT_READS: [&str; 11] = [
-    "${!",
-    "\\$$",
-    "${$",
-    "'$'",
-    "printenv",
-    "declare -n",
-    "local -n",
-    "os.environ",
-    "getenv",
-    "process.env",
-    "ENV[",
-];
 
 /// A shorter value with letters and digits is more likely a type, such as `u8`.
 const MIN_VALUE_BYTES: usize = 6;
@@ -37,11 +24,6 @@ pub(crate) struct Assignment {
     pub(crate) value: Range<usize>,
 }
 
-/// Whether a script may read variables whose names it does not expand.
-pub fn reads_variables_indirectly(script: &str) -> bool {
-    INDIRECT_READS.iter().any(|way| script.contains(way))
-}
-
 /// The assignments of secrets, in ascending order.
 pub(crate) fn find(text: &str) -> Vec<Assignment> {
     let mut found = Vec::new();
@@ -50,77 +32,155 @@ pub(crate) fn find(text: &str) -> Vec<Assignment> {
         if separator < read_until {
             continue;
         }
-        let Some(name) = name_before(text, separator) else { continue };
-        let Some(value) = value_after(text, separator) else { continue };
+        let name = name_before(text, separator);
+        let assignment = if pairs::is_value_name(&text[name.clone()]) {
+            paired(text, name.start, separator)
+        } else if is_secret_name(text, &name, separator)
+            && let Some(value) = value_after(text, separator)
+        {
+            // A sentence in quotes can contain another assignment.
+            if !is_quoted(text, &value) {
+                read_until = value.end;
+            }
+            Assignment { name, value }.into_secret(text)
+        } else {
+            None
+        };
 
-        read_until = value.end;
-        let assignment = Assignment { name, value };
-        if assignment.is_secret(text) {
+        if let Some(assignment) = assignment {
+            read_until = assignment.value.end;
             found.push(assignment);
         }
     }
     found
 }
 
-/// Whether `value` is a secret if it follows `option` in a list of arguments.
-pub(crate) fn is_secret_argument(option: &str, value: &str) -> bool {
-    option.starts_with("--")
-        && !option.contains('=')
-        && is_named_secret(option, value)
-        && has_letters_and_digits(value)
-        && !value.starts_with('-')
+/// The name that ends before `end`. It can be empty.
+fn name_before(text: &str, end: usize) -> Range<usize> {
+    let bytes = text.as_bytes();
+    let is_padding = |byte: &&u8| matches!(byte, b' ' | b'"' | b'\'' | b'\\' | b'\x1b');
+    let end = end - bytes[..end].iter().rev().take_while(is_padding).count();
+    let length = bytes[..end].iter().rev().take_while(|byte| is_name_char(**byte as char)).count();
+    end - length..end
 }
 
-/// The secret's name that ends before a separator.
-fn name_before(text: &str, separator: usize) -> Option<Range<usize>> {
-    let before = text[..separator].trim_end_matches(' ').trim_end_matches(['"', '\'']);
-    let outside = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || "_-.".contains(c));
-    let starts_word = outside.chars().next_back().is_none_or(|previous| {
-        previous.is_whitespace() || "\"'`?&;,({=".contains(previous) && !outside.ends_with("${")
-    });
-    let name = outside.len()..before.len();
-    (starts_word && is_secret(Place::Body, &text[name.clone()])).then_some(name)
+fn is_secret_name(text: &str, name: &Range<usize>, separator: usize) -> bool {
+    is_secret(Place::Body, &text[name.clone()]) && {
+        let before = &text[..name.start];
+        // As in `${PASSWORD:-none}` and `/etc/passwd: denied`.
+        !(before.ends_with("${") || before.ends_with('/') && text[separator..].starts_with(':'))
+    }
 }
 
 fn value_after(text: &str, separator: usize) -> Option<Range<usize>> {
     let is_colon = text[separator..].starts_with(':');
-    let after = &text[separator + 1..];
+    let after = text[separator + 1..].trim_start_matches(COLOUR);
     // In `PASSWORD= make`, the value is empty.
     let allows_spaces = is_colon || text[..separator].ends_with(' ');
-    let rest = if allows_spaces { after.trim_start_matches(' ') } else { after };
+    let rest = if allows_spaces { after.trim_start_matches([' ', COLOUR]) } else { after };
     let start = text.len() - rest.len();
 
-    if let Some(quote) = rest.chars().next().filter(|c| matches!(c, '"' | '\'')) {
-        return Some(start + 1..start + 1 + rest[1..].find(quote)?);
+    if let Some(quote) = ["\"", "'", "\\\""].into_iter().find(|quote| rest.starts_with(quote)) {
+        let start = start + quote.len();
+        return Some(start..start + text[start..].find(quote)?);
     }
     // A comparison, or a name with colons, such as an ARN.
     if rest.starts_with(['=', '>', '~']) || is_colon && rest.len() == after.len() {
         return None;
     }
-    let length = rest.find(|c: char| c.is_whitespace() || "\"'`&;,|)}\\".contains(c));
+    let length = rest.find(|c: char| c.is_whitespace() || "\"'`&;,|)}\\\x1b".contains(c));
     Some(start..start + length.unwrap_or(rest.len()))
 }
 
+fn is_quoted(text: &str, value: &Range<usize>) -> bool {
+    text[..value.start].ends_with(['"', '\''])
+}
+
+/// The secret in `name: DB_PASSWORD` and `value: hunter2`, in either order. The field `value`
+/// starts at `start`.
+fn paired(text: &str, start: usize, separator: usize) -> Option<Assignment> {
+    let name = label_before(text, start).or_else(|| {
+        // Without this limit, `value=value=…` would take quadratic time.
+        let is_delimited = text[separator + 1..].starts_with([' ', '"']);
+        label_after(text, is_delimited.then(|| value_after(text, separator))??.end)
+    })?;
+    let value = value_after(text, separator)?;
+    pairs::is_secret(&text[name.clone()], &text[value.clone()])
+        .then_some(Assignment { name, value })
+}
+
+/// Whether a character can stand between two fields of one object, even in a diff.
+fn is_field_gap(character: char) -> bool {
+    character.is_whitespace() || "\"',&+\\\x1b".contains(character)
+}
+
+fn label_before(text: &str, start: usize) -> Option<Range<usize>> {
+    let mut before = text[..start].trim_end_matches(is_field_gap);
+    // This is a line that a diff removes. With only one space, it would be a new item of a list.
+    if before.ends_with("\n-") && text[before.len()..].starts_with("  ") {
+        before = before[..before.len() - 1].trim_end_matches(is_field_gap);
+    }
+    let label = name_before(text, before.len());
+    let field = text[..label.start].trim_end_matches(is_field_gap).strip_suffix([':', '='])?;
+    let is_label = pairs::is_label_name(&text[name_before(text, field.len())]);
+    (is_label && pairs::may_be_secret_label(&text[label.clone()])).then_some(label)
+}
+
+fn label_after(text: &str, end: usize) -> Option<Range<usize>> {
+    let field = text[end..].trim_start_matches(is_field_gap);
+    let rest = field.trim_start_matches(is_name_char);
+    if !pairs::is_label_name(&field[..field.len() - rest.len()]) {
+        return None;
+    }
+    let label = rest.trim_start_matches(is_field_gap).strip_prefix([':', '='])?;
+    let label = label.trim_start_matches(is_field_gap);
+    Some(text.len() - label.len()..text.len() - label.trim_start_matches(is_name_char).len())
+}
+
 impl Assignment {
-    fn is_secret(&self, text: &str) -> bool {
+    fn into_secret(mut self, text: &str) -> Option<Self> {
+        self.name.start = after_escape(text, self.name.start);
         let name = &text[self.name.clone()];
         let value = &text[self.value.clone()];
         let separator = &text[self.name.end..self.value.start];
-        let is_quoted = separator.ends_with(['"', '\'']);
+        let is_quoted = is_quoted(text, &self.value);
 
-        let is_setting = separator.trim_end_matches(['"', '\'']) == "="
+        let is_setting = separator.trim_matches(['"', '\'', '\\', COLOUR]) == "="
             && (name.starts_with('-')
                 || !name.contains(|c: char| c.is_ascii_lowercase())
                 || text[..self.name.start].ends_with(['?', '&', ';']));
-        let is_literal = value.len() >= MIN_VALUE_BYTES
-            && has_letters_and_digits(value)
-            && !value.contains(char::is_whitespace);
-        // A call, an index, a type, or another variable such as `settings.PASSWORD`.
+        let is_word = value.len() >= MIN_VALUE_BYTES && !value.contains(char::is_whitespace);
+        // A call, an index, a type, or another variable.
         let is_code = !is_quoted
             && (value.contains(['(', '[', '<', '{'])
                 || value == name
-                || value.contains('.') && (!is_setting || is_secret(Place::Command, value)));
+                || is_attribute(value, is_setting));
+        if is_code || !is_named_secret(name, value) {
+            return None;
+        }
 
-        (is_setting || is_literal) && !is_code && is_named_secret(name, value)
+        let is_plain_secret = is_setting || is_word && has_letters_and_digits(value);
+        if is_plain_secret && !(is_quoted && sql::may_close_string(text, self.value.start - 1)) {
+            Some(self)
+        } else if is_plain_secret || is_quoted && is_word && is_password_without_digits(name, value)
+        {
+            Some(Self { value: sql::literal_part(text, self.value)?, ..self })
+        } else {
+            None
+        }
     }
+}
+
+/// `settings.PASSWORD` or `random_password.db1.result`, unlike `Summer.2026`.
+fn is_attribute(value: &str, is_setting: bool) -> bool {
+    let mentions_secret = is_secret(Place::Command, value)
+        || !is_setting && value.starts_with(char::is_lowercase) && is_secret(Place::Header, value);
+    value.contains('.') && mentions_secret && !is_random(value)
+}
+
+/// Source code and charts also quote the names of fields and variables, and translated labels.
+fn is_password_without_digits(name: &str, value: &str) -> bool {
+    let is_name = value.contains(['_', '-', '.']) && is_secret(Place::Header, value);
+    let is_key = ends_with_any(name, &["key", "token"]);
+    value.is_ascii() && !is_name && !is_doubtful(name, value) && (!is_key || has_both_cases(value))
 }

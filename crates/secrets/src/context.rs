@@ -1,119 +1,175 @@
-//! Finds the fields of a context that hold secrets.
-//!
-//! Every gated call gets here, so this reads the JSON text once and builds no tree.
+//! Finds the fields of a direct context that unmistakably hold secrets.
 
-use std::{borrow::Cow, fmt::Write};
-
-use memchr::memchr2;
+use std::fmt::Write;
 
 use crate::{
-    assignments::is_secret_argument,
+    authorization, commands,
+    json::{self, Field, Json},
+    names::{ends_with_any, is_any},
+    pairs,
     text::{Kind, first_kind, mask},
-    values::is_named_secret,
+    values::{is_doubtful, is_named_secret, is_resource_name},
 };
 
 /// An error must stay short, and the sender chooses the names.
 const MAX_FIELDS: usize = 5;
 const MAX_PATH_CHARS: usize = 100;
 
+/// Both paths are shortened to 100 characters. A secret in a field's name is masked, but control
+/// characters are not escaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretField {
-    /// Such as `database.url` or `argv[2]`, shortened to 100 characters. A secret in a field's name
-    /// is masked, but control characters are not escaped.
+    /// Such as `database.url` or `env[2].value`.
     pub path: String,
+    /// The path that would exempt it, such as `env.value`.
+    pub exemption: String,
     pub kind: Kind,
 }
 
 /// A step from a JSON value to one within it.
 enum Step<'a> {
-    Field(Cow<'a, str>),
+    Field(&'a str),
     Item(usize),
 }
 
-/// The first five fields of a JSON object that unmistakably hold a secret. `json` must be valid,
-/// without white space between its tokens. `is_exempt` gets the names of top-level fields.
-pub fn in_context(json: &str, is_exempt: impl Fn(&str) -> bool) -> Vec<SecretField> {
-    let mut found = Vec::new();
-    let mut path = Vec::new();
-    let mut previous_string = Cow::Borrowed("");
-    let mut position = 0;
-    while let Some(byte) = json.as_bytes().get(position) {
-        position += 1;
-        match byte {
-            b',' => {
-                if let Some(Step::Item(index)) = path.last_mut() {
-                    *index += 1;
-                }
-            }
-            b'{' => path.push(Step::Field("".into())),
-            b'[' => path.push(Step::Item(0)),
-            b'}' | b']' => drop(path.pop()),
-            b'"' => {
-                let string = read_string(json, &mut position);
-                let kind = match path.last_mut() {
-                    Some(Step::Field(name)) if json[position..].starts_with(':') => {
-                        name.clone_from(&string);
-                        first_kind(&string)
-                    }
-                    _ => kind_of_value(&path, &previous_string, &string),
-                };
-                previous_string = string;
+/// The first five fields of a JSON object that hold a secret. `json` must be valid, and its depth
+/// must have been limited.
+///
+/// The name of a top-level field that `is_declared` is no evidence, but its content is searched.
+/// Nothing is searched within the `exempt` paths, which are field names joined by dots.
+pub fn in_context(
+    json: &str,
+    is_declared: impl Fn(&str) -> bool,
+    exempt: &[String],
+) -> Vec<SecretField> {
+    let root = Json::parse(json);
+    let mut search =
+        Search { is_declared: &is_declared, exempt, path: Vec::new(), found: Vec::new() };
+    search.visit(&root, "");
+    search.found
+}
 
-                if let Some(kind) = kind
-                    && !matches!(path.first(), Some(Step::Field(name)) if is_exempt(name))
-                {
-                    found.push(SecretField { path: describe(&path), kind });
-                    if found.len() == MAX_FIELDS {
-                        break;
+struct Search<'a> {
+    is_declared: &'a dyn Fn(&str) -> bool,
+    exempt: &'a [String],
+    path: Vec<Step<'a>>,
+    found: Vec<SecretField>,
+}
+
+impl<'a> Search<'a> {
+    /// `name` is that of the nearest field.
+    fn visit(&mut self, value: &'a Json<'a>, name: &'a str) {
+        match value {
+            Json::Object(fields) => self.visit_fields(fields, name),
+            Json::List(items) => {
+                let words: Vec<&str> =
+                    items.iter().map(|item| item.as_str().unwrap_or("")).collect();
+                let arguments = commands::unmistakable_arguments(name, &words);
+                for (index, item) in items.iter().enumerate() {
+                    self.path.push(Step::Item(index));
+                    if let Some(text) = item.as_str() {
+                        let argument = arguments.contains(&index).then_some(Kind::Named);
+                        self.report(kind_of(name, text).or(argument));
+                    } else {
+                        self.visit(item, name);
                     }
+                    self.path.pop();
                 }
             }
-            _ => {}
+            Json::String(..) | Json::Other => {}
         }
     }
-    found
-}
 
-fn kind_of_value(path: &[Step<'_>], previous_string: &str, value: &str) -> Option<Kind> {
-    let is_named = match path {
-        [.., Step::Field(name)] => is_named_secret(name, value),
-        [.., Step::Item(1..)] => is_secret_argument(previous_string, value),
-        _ => false,
-    };
-    first_kind(value).or(is_named.then_some(Kind::Named))
-}
+    fn visit_fields(&mut self, fields: &'a [Field<'a>], name: &'a str) {
+        let labels = json::labels(if self.is_at_declared_field() { "" } else { name }, fields);
+        let mut selects_secret = None;
+        for (name, value) in fields {
+            self.path.push(Step::Field(name));
+            if self.exempt.iter().any(|path| self.is_at(path)) {
+                self.path.pop();
+                continue;
+            }
 
-/// Decodes the string whose opening quote is before `position`, and moves past its closing quote.
-fn read_string<'a>(json: &'a str, position: &mut usize) -> Cow<'a, str> {
-    let bytes = json.as_bytes();
-    let start = *position;
-    let mut end = start;
-    let mut has_escapes = false;
-    while let Some(offset) = bytes.get(end..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
-        end += offset;
-        if bytes[end] == b'"' {
-            *position = end + 1;
-            return if has_escapes {
-                serde_json::from_str::<String>(&json[start - 1..=end]).unwrap_or_default().into()
+            self.report(first_kind(name));
+            if let Some(text) = value.as_str() {
+                let is_named = is_named_secret(name, text)
+                    && !is_doubtful(name, text)
+                    && !self.is_at_declared_field()
+                    && !(ends_with_any(name, &["secretkey"])
+                        && is_resource_name(text)
+                        && *selects_secret.get_or_insert_with(|| names_a_secret(fields)));
+                let is_paired = pairs::is_value_name(name)
+                    && labels.iter().any(|label| is_paired_secret(label, text));
+                self.report(kind_of(name, text).or((is_named || is_paired).then_some(Kind::Named)));
             } else {
-                json[start..end].into()
+                self.visit(value, name);
+            }
+            self.path.pop();
+        }
+    }
+
+    fn is_at_declared_field(&self) -> bool {
+        matches!(self.path[..], [Step::Field(name)] if (self.is_declared)(name))
+    }
+
+    fn is_at(&self, dotted: &str) -> bool {
+        let mut names = self.names();
+        let rest = names.next().and_then(|first| dotted.strip_prefix(first));
+        rest.and_then(|rest| {
+            names.try_fold(rest, |rest, name| rest.strip_prefix('.')?.strip_prefix(name))
+        }) == Some("")
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.path
+            .iter()
+            .filter_map(|step| if let Step::Field(name) = step { Some(*name) } else { None })
+    }
+
+    fn report(&mut self, kind: Option<Kind>) {
+        let Some(kind) = kind.filter(|_| self.found.len() < MAX_FIELDS) else { return };
+
+        let mut path = String::new();
+        for step in &self.path {
+            let _ = match step {
+                Step::Field(name) if path.is_empty() => write!(path, "{}", mask(name)),
+                Step::Field(name) => write!(path, ".{}", mask(name)),
+                Step::Item(index) => write!(path, "[{index}]"),
             };
         }
-        has_escapes = true;
-        end += 2;
+        let names: Vec<String> = self.names().map(mask).collect();
+        let exemption = names.join(".").chars().take(MAX_PATH_CHARS).collect();
+        self.found.push(SecretField {
+            path: path.chars().take(MAX_PATH_CHARS).collect(),
+            exemption,
+            kind,
+        });
     }
-    *position = json.len();
-    "".into()
 }
 
-fn describe(path: &[Step<'_>]) -> String {
-    let mut text = String::new();
-    for step in path {
-        let _ = match step {
-            Step::Field(name) if text.is_empty() => write!(text, "{}", mask(name)),
-            Step::Field(name) => write!(text, ".{}", mask(name)),
-            Step::Item(index) => write!(text, "[{index}]"),
-        };
-    }
-    text.chars().take(MAX_PATH_CHARS).collect()
+/// The kind of a secret within the value of a field. Its `name` only says how to read the value.
+fn kind_of(name: &str, value: &str) -> Option<Kind> {
+    first_kind(value).or_else(|| {
+        if has_credentials(name, value) {
+            Some(Kind::Credentials)
+        } else {
+            let is_script = commands::is_command_name(name) && value.contains(' ');
+            (is_script && !commands::in_script(value).is_empty()).then_some(Kind::Named)
+        }
+    })
+}
+
+fn has_credentials(name: &str, value: &str) -> bool {
+    authorization::is_header_name(name) && !authorization::in_value(value, 0).is_empty()
+}
+
+fn is_paired_secret(label: &str, value: &str) -> bool {
+    pairs::is_secret(label, value) && !is_doubtful(label, value) || has_credentials(label, value)
+}
+
+/// Whether an object names a Kubernetes Secret, so that its `secretKey` selects an entry.
+fn names_a_secret(fields: &[Field<'_>]) -> bool {
+    fields.iter().any(|(name, _)| {
+        ends_with_any(name, &["secretname", "existingsecret"]) || is_any(name, &["remoteRef"])
+    })
 }

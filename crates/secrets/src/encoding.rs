@@ -1,7 +1,41 @@
-//! Percent-decodes a text, and maps places in the result back to it.
+//! Reads through what disguises a secret: percent-encoding, colour codes and escapes.
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
 
+use memchr::memchr_iter;
+
+use crate::shapes::length_of;
+
+/// Fills the place of a colour code.
+pub(crate) const COLOUR: char = '\x1b';
+
+/// The character that starts a colour code, and the ways to write it in source code.
+const ESCAPES: [&str; 5] = ["\x1b", "\\u001b", "\\x1b", "\\033", "\\e"];
+
+/// Replaces every byte of each colour code with [`COLOUR`], so that all offsets stay the same.
+pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
+    let mut plain = Cow::Borrowed(text);
+    for at in memchr_iter(b'[', text.as_bytes()) {
+        let Some(escape) = ESCAPES.iter().find(|escape| text[..at].ends_with(**escape)) else {
+            continue;
+        };
+        let end = at + 1 + length_of(&text[at + 1..], |byte| byte.is_ascii_digit() || byte == b';');
+        // A shell that reads `[;mkfs` runs `mkfs`.
+        if text[end..].starts_with('m') && !text[..end].ends_with(';') {
+            let code = at - escape.len()..end + 1;
+            plain.to_mut().replace_range(code.clone(), &COLOUR.to_string().repeat(code.len()));
+        }
+    }
+    plain
+}
+
+/// The real start of a word that seems to start at `start`, but may follow an escape such as `\n`.
+pub(crate) fn after_escape(text: &str, start: usize) -> usize {
+    let is_escape = text[..start].ends_with('\\') && text[start..].starts_with(['n', 'r', 't']);
+    start + usize::from(is_escape)
+}
+
+/// A percent-decoded text, whose places can be mapped back to the original.
 pub(crate) struct Decoded {
     /// Every byte outside ASCII is `~`, which is part of a password, but of no name or prefix.
     pub(crate) text: String,

@@ -22,6 +22,15 @@ const PIECES: &[&str] = &[
     "MC4CAQAwBQYDK2VwBCIE",
     "eyJhbGciOiJub25lIn0.",
     "hvs.",
+    "ALTER ROLE a PASSWORD '",
+    "CREATE USER a IDENTIFIED BY ",
+    "name: DB_PASSWORD\n",
+    "value: ",
+    "Basic c2FtOmh1bnRlcjI=",
+    "Digest response=",
+    "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tCk1DNENBUUF3QlFZREsyVndCQ0lF",
+    "\x1b[1;32m",
+    "curl -u ",
     TOKEN,
     "%40",
     "%3B",
@@ -67,7 +76,7 @@ fn token_is_found_whatever_surrounds_it() {
 
         let ranges = hideable(&text, Encoding::Plain);
         prop_assert!(ranges.iter().any(|one| one.start <= token.start && token.end <= one.end));
-        prop_assert!(!in_context(&context, |_| false).is_empty());
+        prop_assert!(!in_context(&context, |_| false, &[]).is_empty());
         let word = format!(" {TOKEN} ");
         prop_assert!(!mask(&text).contains(&word));
         Ok("found")
@@ -77,9 +86,49 @@ fn token_is_found_whatever_surrounds_it() {
 #[test]
 fn text_that_is_refused_is_also_masked() {
     run("contexts", &["refused", "accepted"], text(), |text| {
-        let is_refused = !in_context(&json!({ "a": text }).to_string(), |_| false).is_empty();
+        let is_refused = !in_context(&json!({ "a": text }).to_string(), |_| false, &[]).is_empty();
 
         prop_assert!(!is_refused || mask(&text) != text);
         Ok(if is_refused { "refused" } else { "accepted" })
+    });
+}
+
+/// The words of a statement that are outside its strings, with their places.
+fn words_outside_strings(statement: &str) -> Vec<std::ops::Range<usize>> {
+    let code = statement.split('\'').step_by(2);
+    let words = code.flat_map(|code| code.split(|c: char| !c.is_ascii_alphanumeric()));
+    let words = words.filter(|word| ["OR", "WHERE", "DROP", "SUPERUSER", "users"].contains(word));
+    let places = words.map(|word| (word.as_ptr().addr() - statement.as_ptr().addr(), word.len()));
+    places.map(|(start, length)| start..start + length).collect()
+}
+
+/// A sender can make a closing quote look like the opening quote of a password.
+#[test]
+fn hiding_keeps_every_word_that_a_statement_runs() {
+    let start = select(&["ALTER ROLE a ", "SET note = '", "CREATE USER a ", "SELECT '"][..]);
+    let dressing = select(&["PASSWORD '", "set password '", "IDENTIFIED BY '", "password: '"][..]);
+    let piece = select(
+        &[
+            "'",
+            "'",
+            "hunter2'",
+            "OR'1'",
+            "WHERE(",
+            "SUPERUSER--\n",
+            ";DROP TABLE users",
+            ",users,",
+            " ",
+        ][..],
+    );
+    let statement = (start, dressing, vec(piece, 1..5))
+        .prop_map(|(start, dressing, rest)| format!("{start}{dressing}{}", rest.concat()));
+
+    run("statements", &["hidden", "unchanged"], statement, |statement| {
+        let hidden = hideable(&statement, Encoding::Plain);
+
+        for word in words_outside_strings(&statement) {
+            prop_assert!(hidden.iter().all(|one| one.end <= word.start || word.end <= one.start));
+        }
+        Ok(if hidden.is_empty() { "unchanged" } else { "hidden" })
     });
 }

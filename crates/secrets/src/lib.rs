@@ -1,32 +1,44 @@
-//! Recognises secrets by their shapes and names. Every entrance of the service uses this crate, and
-//! treats what it finds in one of three ways:
+//! Says which characters are a secret, for every entrance of the service. An entrance only chooses
+//! what happens to them:
 //!
 //! | where | function | what happens to a secret |
 //! |---|---|---|
 //! | reasons and logs, which no hash covers | [`mask`] | it becomes `***` |
-//! | the proxy, the MCP wrapper and the hook | [`hideable`] | the caller replaces it with a keyed hash |
+//! | the proxy, the MCP wrapper and the hook | [`hideable`], [`in_json`], [`commands`] | the caller replaces it with a keyed hash |
 //! | a direct context, whose hash is fixed | [`in_context`] | the caller refuses the call |
 //!
 //! A false alarm blocks an operation or conceals a part of it, so anything ambiguous is no secret.
 //! The input may be hostile, and the work is linear in its length. There is no I/O.
 
 mod assignments;
+mod authorization;
+pub mod commands;
 mod comments;
 mod context;
 mod encoding;
+mod fields;
 #[cfg(test)]
 mod fuzz_tests;
+mod json;
 pub mod names;
-pub mod shapes;
+mod pairs;
+mod private_keys;
+mod readable;
+mod shapes;
+mod sql;
 #[cfg(test)]
 mod tests;
 mod text;
 mod values;
+mod variables;
 
 pub use self::{
-    assignments::reads_variables_indirectly,
     comments::without_comment_markers,
     context::{SecretField, in_context},
-    text::{Encoding, Kind, hideable, mask, replace},
+    fields::{FieldRules, Hidden, JsonString, in_form_field, in_json},
+    pairs::may_be_secret_label,
+    readable::is_switch,
+    text::{Encoding, Kind, Secret, hideable, mask, replace},
     values::is_inert,
+    variables::reads_variables_indirectly,
 };

@@ -74,12 +74,12 @@ const ORDINARY_WORDS: [&str; 5] = ["assignee", "assignees", "author", "authors",
 /// What forms append to the name of a secret that is typed twice, besides a number.
 const REPETITIONS: [&str; 4] = ["again", "confirm", "confirmation", "repeat"];
 
-const SWITCH_VALUES: [&str; 9] = ["", "0", "1", "false", "no", "off", "on", "true", "yes"];
-
 /// Whether a value with this name is a secret. A name with a slash is a path, whose content an
 /// approver must see.
 pub fn is_secret(place: Place, name: &str) -> bool {
-    if name.contains('/') {
+    if matches!(place, Place::Body | Place::Command) && !may_have_secret_ending(name)
+        || name.contains('/')
+    {
         return false;
     }
     let plain = letters(name);
@@ -98,10 +98,30 @@ pub fn is_secret(place: Place, name: &str) -> bool {
         }
 }
 
+/// Every field name of every context is checked, and its last two letters rule out most of them.
+fn may_have_secret_ending(name: &str) -> bool {
+    match name.as_bytes() {
+        [.., first, last] if first.is_ascii_alphabetic() && last.is_ascii_alphabetic() => matches!(
+            &[first.to_ascii_lowercase(), last.to_ascii_lowercase()],
+            b"at"
+                | b"en"
+                | b"et"
+                | b"ey"
+                | b"in"
+                | b"on"
+                | b"pw"
+                | b"rd"
+                | b"rm"
+                | b"se"
+                | b"ss"
+                | b"wd"
+        ),
+        _ => !name.is_empty(),
+    }
+}
+
 fn has_ending(stem: &str, endings: &[&str]) -> bool {
-    // Every field name of every context gets here, and the last letter rules out most endings.
-    let last = stem.as_bytes().last();
-    endings.iter().any(|ending| ending.as_bytes().last() == last && stem.ends_with(ending))
+    endings.iter().any(|ending| stem.ends_with(ending))
 }
 
 fn is_abbreviated_password(stem: &str) -> bool {
@@ -111,7 +131,7 @@ fn is_abbreviated_password(stem: &str) -> bool {
 
 /// Whether a name asks for something to be done with a secret, as `resetPassword` does, and so
 /// does not hold one.
-pub fn is_switch_name(name: &str) -> bool {
+pub(crate) fn is_switch_name(name: &str) -> bool {
     let name = name.trim_start_matches('-');
     SWITCH_WORDS.iter().any(|word| {
         name.split_at_checked(word.len()).is_some_and(|(first, rest)| {
@@ -127,9 +147,24 @@ fn has_header_word(name: &str) -> bool {
     HEADER_WORDS.iter().any(|word| rest.contains(word))
 }
 
-/// Whether a value turns something on or off, as in `require_password=0`, or removes it.
-pub fn is_switch(value: &str) -> bool {
-    SWITCH_VALUES.iter().any(|switch| switch.eq_ignore_ascii_case(value))
+/// Whether a text ends in one of `endings`, ignoring the case of ASCII letters.
+pub(crate) fn ends_with_any(text: &str, endings: &[&str]) -> bool {
+    endings.iter().any(|ending| strip_ending(text, ending).is_some())
+}
+
+pub(crate) fn strip_ending<'a>(text: &'a str, ending: &str) -> Option<&'a str> {
+    let (rest, end) = text.split_at_checked(text.len().checked_sub(ending.len())?)?;
+    end.eq_ignore_ascii_case(ending).then_some(rest)
+}
+
+/// Whether a text is one of `words`, ignoring the case of ASCII letters.
+pub(crate) fn is_any(text: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// Whether a character can be part of the name of a variable, an option or a setting.
+pub(crate) fn is_name_char(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '_' | '-' | '.')
 }
 
 /// The letters and digits of a name in lower case, so that `API-Key` and `apiKey` are equal.
@@ -145,6 +180,15 @@ pub fn letters(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortcut_rules_out_no_secret_name() {
+        for ending in
+            [&ENDINGS[..], &ABBREVIATIONS, &COMMAND_ENDINGS, &FIELD_ENDINGS, &REPETITIONS].concat()
+        {
+            assert!(may_have_secret_ending(ending), "{ending}");
+        }
+    }
 
     #[test]
     fn compound_names_are_secret_but_ordinary_words_are_not() {

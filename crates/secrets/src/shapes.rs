@@ -4,10 +4,13 @@
 use std::ops::Range;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use memchr::{memchr_iter, memmem};
+use memchr::memchr_iter;
 use serde_json::{Map, Value};
 
-use crate::values::{has_both_cases, has_letters_and_digits};
+use crate::{
+    encoding::after_escape,
+    values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits},
+};
 
 /// The prefixes that issuers give their tokens, so that scanners can find them. Each has the
 /// minimum length of the rest, which is greater if ordinary names start like the prefix.
@@ -39,26 +42,43 @@ const TOKEN_PREFIXES: [(&str, usize); 22] = [
 /// These also start the names of variables, models and cache keys, which end in a hash.
 const COMMON_PREFIXES: [&str; 2] = ["npm_", "hf_"];
 
-/// No token or JWT header is shorter. Nor is a run of random letters and digits, unlike the parts
-/// of a name such as `sk-prod-cluster-2`.
-const MIN_RANDOM_BYTES: usize = 16;
-
 /// The length of `{"alg":"x"}` in Base64.
 const MIN_JWT_HEADER_BYTES: usize = 15;
 
-/// The longest label of a PEM block that is read, such as `ENCRYPTED PRIVATE KEY`.
-const MAX_PEM_LABEL_BYTES: usize = 40;
+/// How far into a word a token may start, as in `old-ghp_…`. The limit keeps the work linear.
+const MAX_TOKEN_OFFSET: usize = 24;
 
 /// Tokens with a well-known prefix, such as `ghp_`.
-pub fn prefixed_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
+pub(crate) fn prefixed_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
     long_words(text, MIN_RANDOM_BYTES).filter_map(|word| {
         // Vault's prefix ends in a dot, so it stands before the word.
         let start = text[..word.start].strip_suffix("hvs.").map_or(word.start, str::len);
-        is_token(&text[start..word.end]).then_some(start..word.end)
+        let start = after_escape(text, start);
+
+        let mut starts_part = true;
+        for at in start..word.end.min(start + MAX_TOKEN_OFFSET) {
+            // `sk` is also a language and a country, so it must not follow another part.
+            if starts_part
+                && is_token(&text[at..word.end])
+                && (!text[at..].starts_with("sk-")
+                    || text[start..at].trim_matches(['-', '_']).is_empty())
+            {
+                return Some(at..word.end);
+            }
+            starts_part = matches!(text.as_bytes()[at], b'-' | b'_');
+        }
+        None
     })
 }
 
 fn is_token(word: &str) -> bool {
+    // This is the first letter of a prefix. Most words end here.
+    if !matches!(
+        word.as_bytes().first(),
+        Some(b'A' | b'd' | b'g' | b'h' | b'n' | b'p' | b'r' | b's' | b'w' | b'x')
+    ) {
+        return false;
+    }
     TOKEN_PREFIXES.iter().any(|&(prefix, min_bytes)| {
         word.strip_prefix(prefix).is_some_and(|rest| {
             let mut runs = rest.split(['-', '_']).filter(|run| run.len() >= MIN_RANDOM_BYTES);
@@ -93,13 +113,13 @@ fn long_words(text: &str, min_bytes: usize) -> impl Iterator<Item = Range<usize>
     })
 }
 
-fn is_base64url(byte: u8) -> bool {
+pub(crate) fn is_base64url(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'
 }
 
 /// The number of leading bytes in a class, which must have only ASCII.
-fn length_of(text: &str, class: impl Fn(u8) -> bool) -> usize {
-    text.bytes().take_while(|byte| class(*byte)).count()
+pub(crate) fn length_of(text: &str, class: impl Fn(u8) -> bool) -> usize {
+    text.as_bytes().iter().position(|byte| !class(*byte)).unwrap_or(text.len())
 }
 
 /// JSON Web Tokens. Unlike the other shapes, one can also be a signed statement, such as a receipt.
@@ -124,7 +144,7 @@ fn is_jwt_header(encoded: &str) -> bool {
 }
 
 /// The passwords in URLs. The authority ends at the first `/`, `?` or `#` (RFC 3986, section 3.2).
-pub fn url_passwords(text: &str) -> impl Iterator<Item = Range<usize>> {
+pub(crate) fn url_passwords(text: &str) -> impl Iterator<Item = Range<usize>> {
     let separators = memchr_iter(b':', text.as_bytes()).filter(|&at| text[at..].starts_with("://"));
     separators.filter_map(|at| {
         let start = at + "://".len();
@@ -150,93 +170,15 @@ pub fn url_passwords(text: &str) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
-/// The word after `Bearer` (RFC 6750, section 2.1), even in prose.
-pub fn bearer_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
-    const SCHEME: &[u8] = b"bearer ";
-    let starts = memchr::memchr2_iter(b'b', b'B', text.as_bytes()).filter(|&at| {
-        let word = text.as_bytes().get(at..at + SCHEME.len());
-        word.is_some_and(|word| word.eq_ignore_ascii_case(SCHEME))
-    });
-    starts.filter_map(|at| {
-        let start = at + SCHEME.len();
-        let is_part = |byte| is_base64url(byte) || b".~+/=|".contains(&byte);
-        let length = length_of(&text[start..], is_part);
-        (length > 0).then_some(start..start + length)
-    })
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// The text before the `Bearer` of one of [`bearer_tokens`], without trailing spaces.
-pub fn before_scheme<'a>(text: &'a str, token: &Range<usize>) -> &'a str {
-    text[..token.start - "bearer ".len()].trim_end_matches(' ')
-}
-
-/// Whether the `Bearer` of one of [`bearer_tokens`] starts the text, or follows white space.
-pub fn scheme_starts_word(text: &str, token: &Range<usize>) -> bool {
-    text[..token.start - "bearer ".len()].chars().next_back().is_none_or(char::is_whitespace)
-}
-
-/// The Base64 lines of private keys in the PEM format (RFC 7468), and in OpenPGP's.
-pub fn private_key_lines(text: &str) -> Vec<Range<usize>> {
-    const BEGIN: &str = "-----BEGIN ";
-    let mut lines = Vec::new();
-    // Most strings are too short to be worth a searcher.
-    if text.len() < BEGIN.len() + "PRIVATE KEY-----".len() {
-        return lines;
-    }
-
-    for at in memmem::find_iter(text.as_bytes(), BEGIN) {
-        let start = at + BEGIN.len();
-        let head = &text[start..text.floor_char_boundary(start + MAX_PEM_LABEL_BYTES)];
-        if let Some((label, _)) = head.split_once("-----")
-            && label.contains("PRIVATE KEY")
-        {
-            lines.extend(body_lines(text, start + label.len() + "-----".len()));
+    #[test]
+    fn every_prefix_is_recognised() {
+        for (prefix, min_bytes) in TOKEN_PREFIXES {
+            let token = format!("{prefix}{}", &"aB3".repeat(20)[..min_bytes]);
+            assert_eq!(prefixed_tokens(&token).next(), Some(0..token.len()), "{prefix}");
         }
     }
-    lines
-}
-
-/// Whether one of [`private_key_lines`] cannot be a command. A command is short or in lower case,
-/// but slashes could pad its path.
-pub fn is_surely_key_line(line: &str) -> bool {
-    (line.len() >= MIN_RANDOM_BYTES || line.ends_with('='))
-        && has_both_cases(line)
-        && !line.contains("///")
-}
-
-/// The lines of the PEM block whose body starts at `start`.
-fn body_lines(text: &str, mut start: usize) -> Vec<Range<usize>> {
-    let mut lines = Vec::new();
-    loop {
-        start += line_break_length(&text[start..]);
-        let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
-        let length = length_of(&text[start..], is_base64);
-        let rest = &text[start + length..];
-
-        if lines.is_empty() && length > 0 && rest.starts_with([':', '-']) && !is_end(rest) {
-            // A header, such as `Proc-Type: 4,ENCRYPTED`.
-            let end = ["\n", "\\n", "-----"];
-            let mut offsets = rest.char_indices().map(|(at, _)| at);
-            let header = offsets.find(|&at| end.iter().any(|end| rest[at..].starts_with(end)));
-            start += length + header.unwrap_or(rest.len());
-        } else if length >= MIN_RANDOM_BYTES || length > 0 && is_end(rest) {
-            lines.push(start..start + length);
-            start += length;
-        } else {
-            return lines;
-        }
-    }
-}
-
-fn is_end(text: &str) -> bool {
-    text[line_break_length(text)..].starts_with("-----END")
-}
-
-/// The length of the leading white space. It may be escaped, as in a key within quoted JSON.
-pub(crate) fn line_break_length(text: &str) -> usize {
-    let mut rest = text.trim_ascii_start();
-    while let Some(after) = rest.strip_prefix("\\n").or(rest.strip_prefix("\\r")) {
-        rest = after.trim_ascii_start();
-    }
-    text.len() - rest.len()
 }

@@ -1,6 +1,9 @@
 use std::convert::Infallible;
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use serde_json::{Value, json};
 
 use super::*;
@@ -20,7 +23,7 @@ fn hidden(text: &str, encoding: Encoding) -> String {
 }
 
 fn refused(context: &Value) -> Vec<String> {
-    in_context(&context.to_string(), |_| false).into_iter().map(|field| field.path).collect()
+    in_context(&context.to_string(), |_| false, &[]).into_iter().map(|field| field.path).collect()
 }
 
 #[test]
@@ -58,6 +61,22 @@ fn secret_is_masked_hidden_and_refused() {
         assert_eq!(mask(&original), text.replace('█', "***"));
         assert_eq!(hidden(&original, Encoding::Plain), text);
         assert_eq!(refused(&json!({ "a": original })), ["a"], "{original}");
+    }
+}
+
+#[test]
+fn only_the_key_is_hidden_in_base64_wherever_it_starts_and_even_if_it_is_wrapped() {
+    for before in ["", "\n", "#\n"] {
+        let encoded = STANDARD.encode(format!("{before}{}reboot\n", pem("PRIVATE KEY", KEY_LINE)));
+        let wrapped = format!("{}\n{}", &encoded[..76], &encoded[76..]);
+
+        for text in [encoded, wrapped] {
+            let lengths: Vec<usize> =
+                hideable(&text, Encoding::Plain).iter().map(|key| key.len()).collect();
+
+            assert!(matches!(lengths[..], [86..=88]), "{lengths:?}");
+            assert_eq!(refused(&json!({ "tls.key": text })), ["tls.key"]);
+        }
     }
 }
 
@@ -122,7 +141,7 @@ fn refusal_has_the_path_but_never_the_secret() {
     });
 
     assert_eq!(refused(&context), ["argv[2]", "databases[1].url", "grants.***"]);
-    assert_eq!(in_context(&context.to_string(), |name| name != "argv").len(), 1);
+    assert_eq!(in_context(&context.to_string(), |_| false, &["databases.url".to_owned()]).len(), 2);
     assert_eq!(refused(&json!({ "a": vec![TOKEN; 100] })).len(), 5);
 }
 

@@ -1,24 +1,23 @@
 //! Finds the secrets within a text, and the parts of them that can be hidden safely.
 
-use std::{cell::LazyCell, collections::BTreeSet, convert::Infallible, fmt, ops::Range};
+use std::{cell::LazyCell, convert::Infallible, fmt, ops::Range};
+
+use memchr::memchr3;
 
 use crate::{
-    assignments::{self, Assignment, reads_variables_indirectly},
+    assignments::{self, Assignment},
+    authorization, commands,
     comments::without_comment_markers,
-    encoding::Decoded,
-    shapes,
-    values::{has_letters_and_digits, is_inert, is_mask, is_stand_in},
+    encoding::{Decoded, without_colours},
+    private_keys, shapes, sql,
+    values::{is_doubtful, is_inert, is_mask, is_stand_in},
+    variables::Reads,
 };
 
 const MASK: &str = "***";
 
 /// The shortest token with a well-known prefix.
 const MIN_TOKEN_BYTES: usize = 20;
-
-/// The shortest bearer token in a header, and in prose, where the word can also precede the number
-/// of a bond.
-const MIN_HEADER_TOKEN_BYTES: usize = 8;
-const MIN_PROSE_TOKEN_BYTES: usize = 16;
 
 /// What gives a secret away. It displays as a noun with its article.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +26,8 @@ pub enum Kind {
     /// A token with a well-known prefix.
     Token,
     UrlPassword,
-    BearerToken,
+    /// What follows a scheme of `Authorization`, such as `Bearer`.
+    Credentials,
     /// The value of a field, a variable or an option with an unmistakable name.
     Named,
 }
@@ -38,7 +38,7 @@ impl fmt::Display for Kind {
             Self::PrivateKey => "a private key",
             Self::Token => "an access token",
             Self::UrlPassword => "a URL with a password",
-            Self::BearerToken => "a bearer token",
+            Self::Credentials => "an HTTP credential",
             Self::Named => "a password or a key",
         })
     }
@@ -52,18 +52,71 @@ pub enum Encoding {
     Percent,
 }
 
-/// The unmistakable secrets that their shapes give away. They can overlap.
-fn by_shape(text: &str) -> impl Iterator<Item = (Kind, Range<usize>)> {
-    let keys = shapes::private_key_lines(text).into_iter();
-    let keys = keys.filter(|line| !is_mask(&text[line.clone()]));
-    let tokens = shapes::prefixed_tokens(text).filter(|token| !is_example(&text[token.clone()]));
-    let passwords = shapes::url_passwords(text).filter(|one| !is_stand_in(&text[one.clone()]));
-    let bearers = shapes::bearer_tokens(text).filter(|token| is_bearer_token(text, token));
+impl Encoding {
+    /// An escape or a `+` can stand for an operator or a space, so only the decoded reading may
+    /// hide one.
+    fn stops(self) -> &'static str {
+        match self {
+            Self::Plain => "",
+            Self::Percent => "%+",
+        }
+    }
+}
 
-    (keys.map(|range| (Kind::PrivateKey, range)))
-        .chain(tokens.map(|range| (Kind::Token, range)))
-        .chain(passwords.map(|range| (Kind::UrlPassword, range)))
-        .chain(bearers.map(|range| (Kind::BearerToken, range)))
+/// A secret within a text or a word.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Secret<'a> {
+    pub kind: Kind,
+    /// In bytes.
+    pub range: Range<usize>,
+    /// The variable, setting or option that holds it. Empty if only its shape gives it away.
+    pub name: &'a str,
+}
+
+impl<'a> Secret<'a> {
+    pub(crate) fn named(name: &'a str, range: Range<usize>) -> Self {
+        Self { kind: Kind::Named, range, name }
+    }
+
+    pub(crate) fn shaped(kind: Kind, range: Range<usize>) -> Self {
+        Self { kind, range, name: "" }
+    }
+}
+
+/// The secrets of a text, except for JWTs. They can overlap.
+fn find(original: &str) -> Vec<Secret<'_>> {
+    let text = &*without_colours(original);
+    let mut found = Vec::new();
+    for line in private_keys::lines(text) {
+        if !is_mask(&text[line.clone()]) {
+            found.push(Secret::shaped(Kind::PrivateKey, line));
+        }
+    }
+    for token in shapes::prefixed_tokens(text) {
+        if !is_example(&text[token.clone()]) {
+            found.push(Secret::shaped(Kind::Token, token));
+        }
+    }
+
+    // Most strings of a context are single words, and all other secrets have a separator.
+    if memchr3(b':', b'=', b' ', text.as_bytes()).is_none() {
+        return found;
+    }
+    for password in shapes::url_passwords(text) {
+        if !is_stand_in(&text[password.clone()]) {
+            found.push(Secret::shaped(Kind::UrlPassword, password));
+        }
+    }
+    for credentials in authorization::find(text) {
+        found.push(Secret::shaped(Kind::Credentials, credentials));
+    }
+    for password in sql::passwords(text) {
+        found.push(Secret::shaped(Kind::Named, password));
+    }
+    for Assignment { name, value } in assignments::find(text) {
+        found.push(Secret::named(&original[name], value));
+    }
+    found
 }
 
 /// As in `ghp_xxxxxxxxxxxxxxxx`.
@@ -71,39 +124,22 @@ fn is_example(token: &str) -> bool {
     token.ends_with("xxxxxxxx") || token.ends_with("XXXXXXXX")
 }
 
-fn is_bearer_token(text: &str, range: &Range<usize>) -> bool {
-    let token = &text[range.clone()];
-    let before = shapes::before_scheme(text, range).trim_end_matches([':', '=', '"', '\'', ' ']);
-    let header = before.get(before.len().saturating_sub("authorization".len())..);
-
-    let is_token = if header.is_some_and(|name| name.eq_ignore_ascii_case("authorization")) {
-        // Not `token`, `TOKEN` or `API_TOKEN`.
-        !token.eq_ignore_ascii_case("token")
-            && !token.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')
-    } else {
-        let is_whole_text = before.is_empty() && range.end == text.len();
-        let min_bytes = if is_whole_text { MIN_HEADER_TOKEN_BYTES } else { MIN_PROSE_TOKEN_BYTES };
-        token.len() >= min_bytes && has_letters_and_digits(token)
-    };
-    is_token && !is_stand_in(token)
-}
-
 /// The kind of one unmistakable secret in a text.
 pub(crate) fn first_kind(text: &str) -> Option<Kind> {
-    // Most strings of a context are short words, and only a token has no separator.
-    if text.len() < MIN_TOKEN_BYTES && !text.bytes().any(|byte| b":= ".contains(&byte)) {
+    // A short word is no token, and has no room for a name and its value.
+    if text.len() < MIN_TOKEN_BYTES && !text.bytes().any(|b| matches!(b, b':' | b'=' | b' ')) {
         return None;
     }
-    let kind = by_shape(text).next().map(|(kind, _)| kind);
-    kind.or_else(|| assignments::find(text).first().map(|_| Kind::Named))
+    let mut secrets = find(text).into_iter();
+    secrets.find(|one| !is_doubtful(one.name, &text[one.range.clone()])).map(|one| one.kind)
 }
 
 /// Replaces each secret and each JWT in a text with `***`, even if it is percent-encoded. The
 /// result can be longer than the text.
 pub fn mask(text: &str) -> String {
     let secrets = search(text, Encoding::Percent, |text, _| {
-        let named = assignments::find(text).into_iter().map(|assignment| assignment.value);
-        by_shape(text).map(|(_, range)| range).chain(named).chain(shapes::jwts(text)).collect()
+        let secrets = find(text).into_iter().chain(commands::in_script(text));
+        secrets.map(|secret| secret.range).chain(shapes::jwts(&without_colours(text))).collect()
     });
     let Ok(masked) = replace(text, secrets, |_| Ok::<_, Infallible>(MASK.to_owned()));
     masked
@@ -117,58 +153,61 @@ pub fn mask(text: &str) -> String {
 /// the text reads.
 pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
     search(text, encoding, |text, encoding| {
-        // An escape or a `+` can stand for an operator or a space, so only the decoded reading may
-        // hide one.
-        let stops = match encoding {
-            Encoding::Plain => "",
-            Encoding::Percent => "%+",
-        };
-        let shaped = by_shape(text).filter_map(|(kind, range)| match kind {
-            Kind::PrivateKey => shapes::is_surely_key_line(&text[range.clone()]).then_some(range),
-            Kind::BearerToken if may_be_a_program(text, &range) => None,
-            _ => Some(inert_start(text, range, stops)),
-        });
-        let secrets = shaped.chain(hideable_values(text, stops)).chain(shapes::jwts(text));
-        secrets.flat_map(|secret| without_comment_markers(text, secret)).collect()
+        hideable_secrets(text, encoding).into_iter().map(|secret| secret.range).collect()
     })
 }
 
-/// A shell takes `Authorization=Bearer reboot` for a variable and a command. So unless `Bearer`
-/// starts a word, the token must be long, have letters and digits, and not start like a path.
-fn may_be_a_program(text: &str, range: &Range<usize>) -> bool {
-    let token = &text[range.clone()];
-    let looks_random = token.len() >= MIN_PROSE_TOKEN_BYTES
-        && has_letters_and_digits(token)
-        && !token.starts_with(['.', '/', '~']);
-    !looks_random && !shapes::scheme_starts_word(text, range)
-}
-
-fn hideable_values(text: &str, stops: &str) -> Vec<Range<usize>> {
-    let assignments = assignments::find(text);
-    if assignments.is_empty() || reads_variables_indirectly(text) {
-        return Vec::new();
-    }
-
-    let expanded: BTreeSet<&str> = text.split('$').skip(1).map(leading_name).collect();
+/// Like [`hideable`], in one reading of the text. The secrets can overlap.
+pub(crate) fn hideable_secrets(text: &str, encoding: Encoding) -> Vec<Secret<'_>> {
+    let reads = LazyCell::new(|| Reads::new([text]));
     let has_url = LazyCell::new(|| text.contains("://"));
-    let mut ranges = Vec::new();
-    for Assignment { name, value } in assignments {
-        let before = &text[..name.start];
-        let starts_word = before.chars().next_back().is_none_or(char::is_whitespace);
-        // In a URL, a host or another parameter could follow.
-        let may_be_in_url = before.ends_with(['?', '&']) || !starts_word && *has_url;
-        if !expanded.contains(&text[name]) {
-            let stops = [stops, if may_be_in_url { "@%#?" } else { "" }].concat();
-            ranges.push(inert_start(text, value, &stops));
-        }
+    let mut parts = Vec::new();
+    for secret in find(text) {
+        let range = secret.range.clone();
+        let ranges = match secret.kind {
+            Kind::PrivateKey if private_keys::is_surely_key_line(&text[range.clone()]) => {
+                vec![range]
+            }
+            Kind::PrivateKey => continue,
+            Kind::Credentials if authorization::may_be_a_program(text, &range) => continue,
+            Kind::Named if !secret.name.is_empty() => {
+                if reads.contains(secret.name) {
+                    continue;
+                }
+                let before = &text[..secret.name.as_ptr().addr() - text.as_ptr().addr()];
+                let stops = stops_after(before, || *has_url);
+                hideable_parts(text, range, &[encoding.stops(), stops].concat())
+            }
+            _ => hideable_parts(text, range, encoding.stops()),
+        };
+        parts.extend(ranges.into_iter().map(|range| Secret { range, ..secret }));
     }
-    ranges
+
+    for jwt in shapes::jwts(&without_colours(text)) {
+        let ranges = without_comment_markers(text, jwt).into_iter();
+        parts.extend(ranges.map(|range| Secret::shaped(Kind::Token, range)));
+    }
+    parts
 }
 
-/// `NAME` in `NAME/bin` and in `{NAME}`.
-fn leading_name(text: &str) -> &str {
-    let mut words = text.trim_start_matches('{').split(|c: char| !c.is_alphanumeric() && c != '_');
-    words.next().unwrap_or_default()
+/// The characters that may end a value whose name follows `before`. In a URL, a host, a segment of
+/// the path or another parameter could follow.
+fn stops_after(before: &str, has_url: impl FnOnce() -> bool) -> &'static str {
+    // A diff puts `+` before a line.
+    let before = before.strip_suffix('+').unwrap_or(before);
+    match before.chars().next_back() {
+        Some('/') => "@%#?/",
+        Some('?' | '&') => "@%#?",
+        Some(previous) if !previous.is_whitespace() && !previous.is_control() && has_url() => {
+            "@%#?"
+        }
+        Some(_) | None => "",
+    }
+}
+
+/// The parts of a secret that conceal nothing that could run. They end before any of `stops`.
+pub(crate) fn hideable_parts(text: &str, secret: Range<usize>, stops: &str) -> Vec<Range<usize>> {
+    without_comment_markers(text, inert_start(text, secret, stops))
 }
 
 /// The part of a secret before its first operator, `../` or one of `stops`.
@@ -197,7 +236,7 @@ fn search(
     joined(text, ranges)
 }
 
-fn joined(text: &str, mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
+pub(crate) fn joined(text: &str, mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
     ranges.retain(|range| !range.is_empty());
     ranges.sort_by_key(|range| range.start);
 
@@ -216,7 +255,7 @@ fn joined(text: &str, mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
 }
 
 fn is_line_break(gap: &str) -> bool {
-    shapes::line_break_length(gap) == gap.len()
+    private_keys::line_break_length(gap) == gap.len()
 }
 
 /// Replaces each range of a text with what `replacement` makes of it. The ranges must be in

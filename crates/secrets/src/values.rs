@@ -1,6 +1,31 @@
 //! Tells a secret from a value that only stands for one.
 
-use crate::names::{self, Place, letters};
+use base64::{Engine, engine::general_purpose::STANDARD};
+
+use crate::{
+    names::{self, Place, ends_with_any, is_any, is_name_char, letters},
+    readable::is_readable,
+};
+
+/// No token or JWT header is shorter. Nor is a run of random letters and digits, unlike the parts
+/// of a name such as `sk-prod-cluster-2`.
+pub(crate) const MIN_RANDOM_BYTES: usize = 16;
+
+const FILE_EXTENSIONS: [&str; 13] = [
+    ".cfg",
+    ".conf",
+    ".crt",
+    ".env",
+    ".ini",
+    ".jks",
+    ".json",
+    ".p12",
+    ".properties",
+    ".toml",
+    ".txt",
+    ".yaml",
+    ".yml",
+];
 
 /// How values start that point to a secret, or that are a digest or a mask of one. In lower case.
 const STAND_IN_PREFIXES: [&str; 17] = [
@@ -51,14 +76,60 @@ pub fn is_inert(character: char) -> bool {
     character.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(character)
 }
 
-/// Whether a field or a setting with this name and this value unmistakably holds a secret.
+/// Whether a field or a setting with this name and this value holds a secret.
 pub(crate) fn is_named_secret(name: &str, value: &str) -> bool {
-    if !names::is_secret(Place::Body, name) || names::is_switch_name(name) {
-        return false;
-    }
+    names::is_secret(Place::Body, name) && is_secret_value(name, value)
+}
+
+/// Like [`is_named_secret`], if the name is known to be that of a secret.
+pub(crate) fn is_secret_value(name: &str, value: &str) -> bool {
     // In Kubernetes, `secretKey` selects an entry of a Secret by its name.
     let is_selector = name.ends_with("ecretKey") && names::is_secret(Place::Command, value);
-    !(is_selector || names::is_switch(value) || is_stand_in(value) || is_location(value))
+    !(is_selector
+        || names::is_switch_name(name)
+        || is_readable(name, value)
+        || is_stand_in(value)
+        || is_location(value))
+}
+
+/// Whether a value is probably no secret, but could be one. Such a value is hidden, which costs
+/// little, but not refused. `name` can be empty.
+pub(crate) fn is_doubtful(name: &str, value: &str) -> bool {
+    let name = letters(name);
+    let is_placeholder = is_any(value, &["pass", "passwd", "password", "pwd"])
+        || !name.is_empty() && letters(value) == name;
+    let is_file = is_resource_name(value) && ends_with_any(value, &FILE_EXTENSIONS);
+    // `existingSecretKey` and `--tls-secret` name something that is stored elsewhere.
+    let is_selector = name.contains("existing")
+        || name.ends_with("secret") && !names::is_secret(Place::Body, &name);
+
+    is_placeholder
+        || is_file
+        || is_selector && is_resource_name(value)
+        || is_duration(value)
+        || is_sealed(value)
+}
+
+/// Whether a value could name a file or an entry of a Kubernetes Secret.
+pub(crate) fn is_resource_name(value: &str) -> bool {
+    value.chars().all(is_name_char)
+        && !is_random(value)
+        && !(has_both_cases(value) && has(value, u8::is_ascii_digit))
+}
+
+/// `15m` or `30d`.
+fn is_duration(value: &str) -> bool {
+    let number = value.strip_suffix(['s', 'm', 'h', 'd']).unwrap_or_default();
+    (1..=4).contains(&number.len()) && number.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// A sealed value is in Base64. It starts with the length of an RSA block, which then follows.
+fn is_sealed(value: &str) -> bool {
+    let bytes = STANDARD.decode(value).unwrap_or_default();
+    bytes.split_first_chunk().is_some_and(|(length, rest)| {
+        let length = usize::from(u16::from_be_bytes(*length));
+        [256, 384, 512].contains(&length) && rest.len() > length
+    })
 }
 
 /// Whether a value is a placeholder, a mask or a digest.
@@ -101,7 +172,7 @@ pub(crate) fn is_mask(value: &str) -> bool {
         || ["***", "...", "…", "•"].iter().any(|gap| value.contains(gap))
 }
 
-fn is_digest(value: &str) -> bool {
+pub(crate) fn is_digest(value: &str) -> bool {
     // The format of crypt(3), which bcrypt and Argon2 use.
     let is_crypt = value.starts_with('$') && value.matches('$').count() >= 3 && value.len() >= 30;
     is_crypt
@@ -122,6 +193,12 @@ fn is_location(value: &str) -> bool {
 /// Whether a value has both letters and digits, unlike a word or a number.
 pub(crate) fn has_letters_and_digits(value: &str) -> bool {
     has(value, u8::is_ascii_alphabetic) && has(value, u8::is_ascii_digit)
+}
+
+/// Whether a value has a long run of letters and digits, as generated secrets do.
+pub(crate) fn is_random(value: &str) -> bool {
+    let mut runs = value.split(|c: char| !c.is_ascii_alphanumeric());
+    runs.any(|run| run.len() >= MIN_RANDOM_BYTES && has_letters_and_digits(run))
 }
 
 pub(crate) fn has_both_cases(value: &str) -> bool {

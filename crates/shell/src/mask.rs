@@ -2,13 +2,10 @@
 
 use std::{collections::BTreeSet, fmt::Write, ops::Range};
 
-use approval_secrets::{
-    Encoding, hideable,
-    names::{Place, is_secret, is_switch},
-};
+use approval_secrets::{FieldRules, Hidden, JsonString, commands, in_json};
 use serde_json::{Map, Value};
 
-use crate::{Analysis, RuleSet, analyze, secrets::plain_secrets, walk};
+use crate::{Analysis, RuleSet, analyze, walk};
 
 const PREFIX: &str = "masked-secret-";
 /// Replaces [`PREFIX`] in the original text. No hash starts with `l`, so two different lines never
@@ -28,10 +25,8 @@ pub struct Masked {
 /// Replaces the secrets in `line`, and in its free-text `description`, with `masked-secret-` and 32
 /// hexadecimal digits of `keyed_hash`, which is called only if there is a secret.
 ///
-/// Secrets are the literal values of variables, options and headers with a secret's name. So are
-/// the credentials of well-known clients, a URL's password, a long token in its query, private
-/// keys, and tokens with a well-known prefix. A variable that the line expands stays visible. A
-/// line that cannot be parsed is not masked.
+/// Only literal values are masked. A variable that the line expands stays visible. A line that
+/// cannot be parsed is not masked.
 ///
 /// Always send the result, because text that imitates a placeholder is escaped here.
 pub fn mask(
@@ -67,42 +62,53 @@ pub fn mask(
         }
     }
 
-    for range in plain_secrets(description) {
+    for range in description_secrets(description) {
         let hash = keyed_hash(description[range.clone()].as_bytes());
         in_description.push((range, placeholder(hash)));
     }
     Masked { line: masked_line, description: replace(description, in_description) }
 }
 
-/// Like [`mask`], for the arguments of a tool that is no shell. Secrets are the strings with an
-/// unmistakable name, and what [`hideable`] finds in other strings.
+/// A description never runs, so each of its words is masked like an argument.
+fn description_secrets(text: &str) -> Vec<Range<usize>> {
+    let secrets = commands::in_text(text).into_iter().chain(commands::in_urls_and_headers(text));
+    let mut found: Vec<_> = secrets.map(|secret| secret.range).collect();
+    let mut start = 0;
+    for word in text.split([' ', '\t', '\n', '`']) {
+        let values = commands::in_word(word).into_iter().map(|secret| secret.range);
+        found.extend(values.map(|value| start + value.start..start + value.end));
+        start += word.len() + 1;
+    }
+    found
+}
+
+/// Like [`mask`], for the arguments of a tool that is no shell. It masks what a proxy would hide.
 pub fn mask_arguments(
     arguments: &mut Map<String, Value>,
     keyed_hash: &mut impl FnMut(&[u8]) -> [u8; 32],
 ) {
-    for (name, value) in arguments {
-        match value {
-            Value::String(text) if is_secret(Place::Body, name) && !is_switch(text) => {
-                *text = placeholder(keyed_hash(text.as_bytes()));
-            }
-            _ => mask_value(value, keyed_hash),
-        }
-    }
-}
+    let json = Value::Object(arguments.clone()).to_string();
+    let mut found = in_json(&json, &FieldRules::default()).into_iter();
 
-fn mask_value(value: &mut Value, keyed_hash: &mut impl FnMut(&[u8]) -> [u8; 32]) {
-    match value {
-        Value::Object(fields) => mask_arguments(fields, keyed_hash),
-        Value::Array(items) => items.iter_mut().for_each(|item| mask_value(item, keyed_hash)),
-        Value::String(text) => {
-            let mut replacements = Vec::new();
-            for range in hideable(text, Encoding::Plain) {
-                let hash = keyed_hash(text[range.clone()].as_bytes());
-                replacements.push((range, placeholder(hash)));
+    // The strings come in the order in which they were serialised.
+    let mut values: Vec<&mut Value> = arguments.values_mut().rev().collect();
+    while let Some(value) = values.pop() {
+        match value {
+            Value::Object(fields) => values.extend(fields.values_mut().rev()),
+            Value::Array(items) => values.extend(items.iter_mut().rev()),
+            Value::String(text) => {
+                *text = match found.next() {
+                    Some(JsonString { hidden: Hidden::Parts(parts), .. }) => {
+                        let parts = parts.into_iter().map(|part| {
+                            (part.clone(), placeholder(keyed_hash(text[part].as_bytes())))
+                        });
+                        replace(text, parts.collect())
+                    }
+                    Some(_) | None => placeholder(keyed_hash(text.as_bytes())),
+                };
             }
-            *text = replace(text, replacements);
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 

@@ -22,7 +22,8 @@ const URL: &str = "postgres://sam:hunter2@db/shop";
 const ACTIONS: &str = r#"
 [actions.connect]
 [actions.declared]
-fields = { url = "string", argv = "list", options = "object" }
+fields = { api_key = "string" }
+stored_as_sent = ["argv", "options"]
 [actions.budgeted]
 cases = [{ when = "workspace == 'w1'", allow = true, budget = { name = "few", max_calls = 5, window = "1h" } }]
 [actions.run_command]
@@ -54,6 +55,7 @@ async fn context_with_a_secret_is_refused_with_its_field_and_the_remedy() {
     for (call, field) in [
         (connect(json!({ "database": { "url": URL } })), "context.database.url holds a URL"),
         (connect(json!({ "DB_PASS": "hunter2" })), "context.DB_PASS holds a password"),
+        (request_with("w1", "declared", json!({ "api_key": URL })), "context.api_key holds a URL"),
         (request_with("w1", "budgeted", json!({ "url": URL })), "context.url holds"),
     ] {
         let status = assert_error(backend.ask(call).await, Code::InvalidArgument, "FIELD_INVALID");
@@ -66,10 +68,11 @@ async fn context_with_a_secret_is_refused_with_its_field_and_the_remedy() {
 }
 
 #[tokio::test]
-async fn stand_ins_declared_fields_and_ungated_calls_are_not_refused() {
+async fn stand_ins_exempt_fields_and_ungated_calls_are_not_refused() {
     let Fixture { backend, .. } = fixture().await;
     let stand_ins = json!({ "token": "a1", "password": "${DB_PASSWORD}", "api_key": "***" });
-    let declared = json!({ "url": URL, "argv": [URL], "options": { "password": "hunter2" } });
+    let declared =
+        json!({ "api_key": "payments", "argv": [URL], "options": { "password": "hunter2" } });
 
     backend.require_pending(connect(stand_ins)).await;
     backend.require_pending(request_with("w1", "declared", declared)).await;
@@ -80,7 +83,7 @@ async fn stand_ins_declared_fields_and_ungated_calls_are_not_refused() {
 async fn open_approval_with_a_secret_still_works_once() {
     let Fixture { database, backend, alice, .. } = fixture().await;
     let call = connect(json!({ "url": URL }));
-    let lenient = policy_text() + "[actions.connect]\nfields = { url = 'string' }\n";
+    let lenient = policy_text() + "[actions.connect]\nstored_as_sent = ['url']\n";
     let earlier = ServerBuilder::new(&database.url).policy(&lenient).start().await;
     let id = earlier.caller("backend").await.require_pending(call.clone()).await.id;
 
@@ -128,12 +131,14 @@ async fn run_refuses_a_command_with_a_secret() {
 
     let backend = Person::of("backend", server.address);
     let mut command = backend.command(&["run", "w1", "connect"]);
-    command.args(["--", "echo", URL]);
+    command.args(["--", "echo", URL, "--token=hunter2"]);
 
     let ran = run(command).await;
 
     assert_ne!(ran.code, Some(0));
     assert!(ran.err.contains("context.argv[1] holds a URL with a password"), "{ran:?}");
+    assert!(ran.err.contains("context.argv[2] holds a password"), "{ran:?}");
+    assert!(ran.err.contains("pass it in the environment"), "{ran:?}");
     assert!(!format!("{ran:?}").contains("hunter2"), "{ran:?}");
     assert_password_is_not_stored(&database).await;
 }

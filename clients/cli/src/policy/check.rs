@@ -8,6 +8,7 @@ use approval_command::files;
 use approval_core::approval::describe_quorum;
 use approval_policy::{
     ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule, SlackListing,
+    condition::FieldType,
     file::{self, KnownNames},
     severity::Severity,
 };
@@ -59,6 +60,17 @@ fn notes(policy: &Policy) -> String {
                  a workspace has several targets. If a request replaces one target's whole state, \
                  set series_key to the fields that name the target\n"
             );
+        }
+        // No condition can read these types, so the author may have meant an exemption.
+        for (field, kind) in &rule.fields {
+            if matches!(kind, FieldType::List | FieldType::Object)
+                && !rule.stored_as_sent.contains(field)
+            {
+                printed += &format!(
+                    "\nnote: {action} declares {field}, which is still searched for secrets. To \
+                     store it unchecked, set stored_as_sent = [\"{field}\"]\n"
+                );
+            }
         }
     }
     printed
@@ -343,7 +355,8 @@ fn options(rule: &Rule) -> String {
     let highlight = (!highlight.is_empty()).then(|| format!("highlight: {}", highlight.join(" ")));
     let money = rule.money.keys().map(|field| format!("money: {}", name(field)));
     let set = [severity, context, series_key, series, reason, known, own, confirm, diff, highlight];
-    list(set.into_iter().flatten().chain(money))
+    let stored = rule.stored_as_sent.iter().map(|path| format!("stored_as_sent: {}", name(path)));
+    list(set.into_iter().flatten().chain(money).chain(stored))
 }
 
 fn binding_row(binding: &Binding) -> [String; 6] {

@@ -94,6 +94,7 @@ struct RuleTable {
     approvals_required: Option<Spanned<i64>>,
     approvers_from: Option<Spanned<Vec<Principal>>>,
     fields: FieldTypes,
+    stored_as_sent: Vec<Spanned<String>>,
     refuse: Vec<RefusalTable>,
     cases: Vec<cases::CaseTable>,
     pending_ttl: Option<Spanned<HumanDuration>>,
@@ -192,6 +193,9 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
 fn check_defaults(defaults: &Rule, errors: &mut FileErrors) {
     if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
         errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
+    }
+    if !defaults.stored_as_sent.is_empty() {
+        errors.add(&WHOLE_FILE, "stored_as_sent belongs to one action, not to [defaults]");
     }
     if !defaults.refusals.is_empty() {
         errors.add(&WHOLE_FILE, "refuse belongs to one action, not to [defaults]");
@@ -395,6 +399,11 @@ impl RuleTable {
             approvals_required,
             approvers_from,
             fields: self.fields.clone(),
+            stored_as_sent: self
+                .stored_as_sent
+                .iter()
+                .map(|path| stored_path(path, errors))
+                .collect(),
             shell_rules: base.shell_rules.clone(),
             refusals,
             cases,
@@ -436,6 +445,16 @@ impl RuleTable {
         }
         Some(steps)
     }
+}
+
+/// A path of `stored_as_sent`. One with an index or a wildcard would silently match nothing.
+fn stored_path(path: &Spanned<String>, errors: &mut FileErrors) -> String {
+    if path.get_ref().is_empty() || path.get_ref().contains(['[', '*']) {
+        let message = "stored_as_sent must list fields or paths without indexes or wildcards, \
+                       such as \"argv\" or \"env.value\"";
+        errors.add(&path.span(), message);
+    }
+    path.get_ref().clone()
 }
 
 /// A host name without a port.

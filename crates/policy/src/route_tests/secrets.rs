@@ -124,6 +124,7 @@ fn secret_within_a_value_cannot_be_imitated() {
     for (headers, body) in [
         (&[JSON][..], r#"{"a":"postgres://sam:hunter2@db"}"#.to_owned()),
         (&[JSON], format!(r#"{{"a":"{TOKEN}"}}"#)),
+        (&[JSON], r#"{"name":"DB_PASSWORD","value":"hunter2"}"#.to_owned()),
         (&[], TOKEN.to_owned()),
     ] {
         let real = request_under(POLICY, ("PUT /data", headers, &body)).unwrap();
@@ -229,6 +230,39 @@ fn secret_tool_argument_is_hidden() {
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
         "params":{"name":"connect","arguments":{"host":"db","password":"s"}}}"#;
     assert_eq!(shown("arguments", ("POST /mcp", &[JSON], call)), r#"{"host":"db","password":" "}"#);
+}
+
+#[test]
+fn value_is_hidden_even_if_the_rule_reads_the_name_beside_it() {
+    let tool = "tool = \"connect\"\ncontext = { variable = \"arguments:/name\" }";
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+        "params":{"name":"connect","arguments":{"name":"DB_PASSWORD","value":"hunter2"}}}"#;
+
+    let request =
+        request_under(&POLICY.replace("tool = \"connect\"", tool), ("POST /mcp", &[JSON], call));
+
+    assert!(!request.unwrap().to_string().contains("hunter2"));
+}
+
+#[test]
+fn value_beside_a_secret_name_is_hidden_in_forms_and_queries() {
+    for form in ["key=DB_PASSWORD&value=█&masked=1", "a=1&value=█&name=api_key"] {
+        let sent = form.replace('█', "p%40ss");
+        let expected = form.replace('█', " ");
+
+        assert_eq!(shown("body", ("POST /data", &[FORM], &sent)), expected);
+        assert_eq!(shown("query", (&format!("PUT /data?{sent}"), &[], "")), expected);
+    }
+}
+
+#[test]
+fn listed_field_is_hidden_whatever_its_value_looks_like() {
+    for (body, expected) in [
+        (r#"{"secret_id":"${SECRET_ID}"}"#, r#"{"secret_id":" "}"#),
+        (r#"{"secret_id":{"name":"days"}}"#, r#"{"secret_id":{"name":" "}}"#),
+    ] {
+        assert_eq!(shown("body", ("PUT /data", &[JSON], body)), expected);
+    }
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use approval_api::json;
 use approval_secrets::{
-    Encoding, hideable,
-    names::{Place, is_secret, is_switch},
+    Encoding, FieldRules, Hidden, JsonString, hideable, in_form_field, in_json, is_switch,
+    names::{Place, is_secret},
     replace,
 };
 use aws_lc_rs::hmac;
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, value::RawValue};
 
 use super::{
     credentials,
-    secrets::{JsonString, Secrets},
+    secrets::{is_exempt_field, is_in_pair, is_secret_field},
     volatile::is_volatile_header,
 };
 use crate::{
@@ -73,7 +73,7 @@ pub(crate) struct Covered<'a> {
     /// The paths of hidden values.
     pub(crate) hidden: Vec<Vec<String>>,
     /// The values that are hidden because of their names.
-    pub(crate) secrets: Secrets<'a>,
+    pub(crate) secrets: FieldRules<'a>,
     /// The HMAC key for hidden values.
     pub(crate) key: Option<&'a hmac::Key>,
 }
@@ -97,9 +97,13 @@ impl Covered<'_> {
     /// Text that looks like a hidden value is hidden too. Otherwise it would match the approval of
     /// a request that had the real secret in that place.
     pub(crate) fn hide_within(&self, text: &str, encoding: Encoding) -> Result<String, String> {
+        self.hide_parts(text, hideable(text, encoding))
+    }
+
+    fn hide_parts(&self, text: &str, secrets: Vec<Range<usize>>) -> Result<String, String> {
         let mut shown = String::new();
         let mut position = 0;
-        for secret in hideable(text, encoding) {
+        for secret in secrets {
             shown += &self.hide_imitations(&text[position..secret.start])?;
             position = secret.end;
             shown += &self.hide(&text[secret])?;
@@ -179,11 +183,13 @@ impl Covered<'_> {
             let field = credentials::credential_name(pair);
             match field.map(|field| format!("the query field {field}")) {
                 Some(place) => self.hide_pair(pair, &place),
-                None if self.secrets.is_in_pair(pair) => {
+                None if is_in_pair(&self.secrets, pair) => {
                     self.hide_pair(pair, "a secret in the query")
                 }
                 None if self.is_read(pair) => Ok(pair.to_owned()),
-                None => self.hide_in_head(pair).map_err(|why| format!("{why}: the query")),
+                None => check_no_imitation(pair)
+                    .and_then(|()| self.hide_in_pair(text, pair))
+                    .map_err(|why| format!("{why}: the query")),
             }
         })
     }
@@ -197,8 +203,8 @@ impl Covered<'_> {
         self.fields(text, |pair| {
             if self.is_read(pair) {
                 Ok(pair.to_owned())
-            } else if !self.secrets.is_in_pair(pair) {
-                self.hide_within(pair, Encoding::Percent)
+            } else if !is_in_pair(&self.secrets, pair) {
+                self.hide_in_pair(text, pair)
             } else if is_encoded {
                 self.hide_pair(pair, "a secret in the form")
             } else {
@@ -211,7 +217,13 @@ impl Covered<'_> {
 
     /// Whether the route reads all that a backend may find in a `name=value` pair.
     fn is_read(&self, pair: &str) -> bool {
-        pairs(pair).iter().all(|(name, _)| self.secrets.is_exempt_field(name))
+        pairs(pair).iter().all(|(name, _)| is_exempt_field(&self.secrets, name))
+    }
+
+    /// Hides the secrets within a `name=value` pair, which must be a slice of `form`.
+    fn hide_in_pair(&self, form: &str, pair: &str) -> Result<String, String> {
+        let start = pair.as_ptr().addr() - form.as_ptr().addr();
+        self.hide_parts(pair, in_form_field(form, start..start + pair.len()))
     }
 
     /// Hides the value of a `name=value` pair. `place` describes it in errors.
@@ -230,10 +242,10 @@ impl Covered<'_> {
         let mut parts = Vec::new();
         for part in &form.parts {
             let is_secret =
-                self.secrets.is_secret_field(&part.name, &String::from_utf8_lossy(part.value));
+                is_secret_field(&self.secrets, &part.name, &String::from_utf8_lossy(part.value));
             let hidden = match str::from_utf8(part.value) {
                 _ if has_fields && is_secret => Some(self.hide(part.value)?),
-                Ok(text) if !self.secrets.is_exempt_field(&part.name) => {
+                Ok(text) if !is_exempt_field(&self.secrets, &part.name) => {
                     Some(self.hide_within(text, Encoding::Plain)?)
                 }
                 Ok(_) | Err(_) => None,
@@ -246,12 +258,18 @@ impl Covered<'_> {
 
     /// Replaces the secrets in the strings of a JSON text, and changes nothing else.
     pub(crate) fn hide_secrets(&self, text: &str) -> Result<String, String> {
+        if serde_json::from_str::<&RawValue>(text).is_err() {
+            return Ok(text.to_owned());
+        }
+
         let mut shown = String::new();
         let mut position = 0;
-        for JsonString { range, is_secret } in self.secrets.strings_in_json(text) {
+        for JsonString { range, hidden } in in_json(text, &self.secrets) {
             let written = &text[range.clone()];
-            let hidden =
-                if is_secret { Some(self.hide(written)?) } else { self.hide_in_string(written)? };
+            let hidden = match hidden {
+                Hidden::Whole => Some(self.hide(written)?),
+                Hidden::Parts(secrets) => self.hide_in_string(written, secrets)?,
+            };
             if let Some(hidden) = hidden {
                 shown += &text[position..range.start];
                 shown += &Value::from(hidden).to_string();
@@ -262,14 +280,18 @@ impl Covered<'_> {
     }
 
     /// The content of a JSON string, with its secrets hidden. `None` if it has none.
-    fn hide_in_string(&self, written: &str) -> Result<Option<String>, String> {
+    fn hide_in_string(
+        &self,
+        written: &str,
+        secrets: Vec<Range<usize>>,
+    ) -> Result<Option<String>, String> {
         let Ok(string) = serde_json::from_str::<String>(written) else { return Ok(None) };
         // `redact` or a gRPC descriptor may have hidden the whole string already.
         if is_placeholder(&string) {
             return Ok(None);
         }
 
-        let shown = self.hide_within(&string, Encoding::Plain)?;
+        let shown = self.hide_parts(&string, secrets)?;
         Ok(if shown == string {
             None
         } else if is_placeholder(&shown) {
@@ -392,7 +414,7 @@ mod tests {
         let covered = Covered {
             ignored: names(ignored),
             hidden: names(hidden),
-            secrets: Secrets::default(),
+            secrets: FieldRules::default(),
             key: Some(key),
         };
         let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
@@ -433,7 +455,7 @@ mod tests {
         let without_key = Covered {
             ignored: Vec::new(),
             hidden: Vec::new(),
-            secrets: Secrets::default(),
+            secrets: FieldRules::default(),
             key: None,
         };
         assert!(without_key.headers(&[("x-shop-token", "t")], None).is_err());
@@ -443,8 +465,12 @@ mod tests {
     fn an_approval_covers_the_headers_that_clients_do_not_renew() {
         let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
         let ignored = vec![vec!["x-mesh".to_owned()]];
-        let covered =
-            Covered { ignored, hidden: Vec::new(), secrets: Secrets::default(), key: Some(&key) };
+        let covered = Covered {
+            ignored,
+            hidden: Vec::new(),
+            secrets: FieldRules::default(),
+            key: Some(&key),
+        };
 
         let renewed = [
             (":path", "/"),

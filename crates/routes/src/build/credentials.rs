@@ -30,7 +30,7 @@ pub(crate) const SIGN_IN_HEADERS: &[&str] = &[
 ];
 
 /// The credential field that a `name=value` pair of a query sets, in lower case. Names that are
-/// also secret in a body follow the rules of [`Secrets`](super::secrets::Secrets) instead.
+/// also secret in a body follow the rules of [`super::secrets`] instead.
 pub(crate) fn credential_name(pair: &str) -> Option<String> {
     let found = pairs(pair).into_iter().find(|(name, _)| {
         let is_plain = name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));

@@ -9,14 +9,14 @@ use approval_api::{
     names::{Text, WorkspaceId},
 };
 use approval_core::approval::case_fold::fold;
-use approval_secrets::{Encoding, mask};
+use approval_secrets::{Encoding, FieldRules, mask, may_be_secret_label};
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
 use super::{
     covered::Covered,
     path_variants::other_workspaces,
-    secrets::Secrets,
+    secrets::is_secret_field,
     source::{Location, RequestParts, Source, decimal},
     undeclared,
     volatile::volatile_query_fields,
@@ -281,8 +281,12 @@ impl GateRule {
                 denial_content = covered.json(arguments)?.unwrap_or_default();
             }
 
+            // A secret's name stays, because only that name gives its sibling `value` away.
             let shown = self.context.iter().filter(|(name, source)| {
-                named.get(*name).is_some_and(|value| source.is_written_as(value, arguments))
+                named.get(*name).is_some_and(|value| {
+                    source.is_written_as(value, arguments)
+                        && !value.as_str().is_some_and(may_be_secret_label)
+                })
             });
             covered.ignored.extend(shown.filter_map(|(_, source)| Some(source.pointer()?.1)));
             let rest = covered.json(arguments)?.filter(|rest| rest != "{}");
@@ -353,7 +357,7 @@ impl GateRule {
     ) -> Covered<'a> {
         let exempt = paths_in(location, self.read_sources().chain(&self.redact));
         Covered {
-            secrets: Secrets { names: &self.secret_fields, exempt, has_prefixes: false },
+            secrets: FieldRules { names: &self.secret_fields, exempt, has_prefixes: false },
             ignored: paths_in(location, self.ignore.iter().chain(&self.reason)),
             hidden: paths_in(location, self.redact.iter()),
             key,
@@ -363,7 +367,7 @@ impl GateRule {
     /// The rules for the parts of a request into which no pointer leads, so that only names mark
     /// secrets.
     pub(crate) fn covered_by_name<'a>(&'a self, key: Option<&'a hmac::Key>) -> Covered<'a> {
-        let secrets = Secrets { names: &self.secret_fields, ..Secrets::default() };
+        let secrets = FieldRules { names: &self.secret_fields, ..FieldRules::default() };
         Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }
     }
 
@@ -421,7 +425,7 @@ fn shown_body(
         is_uncompressed && text.chars().all(|c| !c.is_control() || c.is_ascii_whitespace())
     });
     let has_secret = body.kind == BodyKind::Form
-        && body.form.iter().any(|(name, value)| covered.secrets.is_secret_field(name, value));
+        && body.form.iter().any(|(name, value)| is_secret_field(&covered.secrets, name, value));
 
     Ok(match (body.kind, body.json, text) {
         (BodyKind::Json, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),

@@ -1,20 +1,9 @@
 //! Finds the secrets in a here-document that only goes to a file, as in `cat > .env <<EOF`.
 
-use std::ops::Range;
-
-use approval_secrets::names::{Place, is_secret, is_switch};
+use approval_secrets::commands;
 
 use super::{Candidate, Secrets};
 use crate::syntax::{Command, Redirect, Text, Word, is_name_byte};
-
-/// The value in a `NAME=value` line.
-struct Setting<'a> {
-    name: &'a str,
-    /// The value's place in the line, without its quotes.
-    value: Range<usize>,
-    /// Whether a shell that reads the line would take all of the value for data.
-    is_inert: bool,
-}
 
 impl Secrets {
     /// `script` has all commands of the script, including `command`. `is_store` recognises the
@@ -57,13 +46,17 @@ impl Secrets {
         let mut start = 0;
         let mut may_be_in_command = false;
         for line in body.as_str().split('\n') {
-            if let Some(Setting { name, value, is_inert }) = secret_setting(line, is_data_file) {
-                let value = body.slice(start + value.start..start + value.end);
+            if let Some(secret) = commands::in_setting(line, is_data_file) {
+                let candidate =
+                    Candidate::new(&body.slice(start..start + line.len()), secret, depth);
+                // A shell that reads the line must take all of the value for data.
+                let special = if candidate.is_quoted { "\\" } else { "\\;&|<>()'\"" };
+                let is_inert = !candidate.value.as_str().contains(|c| special.contains(c));
                 if is_data_file && is_inert && !may_be_in_command {
-                    self.assignments.push(value.span());
+                    self.assignments.push(candidate.value.span());
                 }
-                if value.is_literal() {
-                    self.saved.push(Candidate { value, name: Some(name.to_owned()), depth });
+                if candidate.value.is_literal() {
+                    self.saved.push(candidate);
                 }
             }
             may_be_in_command |= may_continue(line);
@@ -126,36 +119,4 @@ fn destinations<'a>(command: &Command<'a>) -> Vec<&'a Word> {
     let is_file =
         |file: &&Word| file.substitutions.is_empty() && !file.as_str().starts_with("/dev/");
     if files.iter().all(is_file) { files } else { Vec::new() }
-}
-
-/// Only a data file, such as AWS's `credentials`, may have spaces around the `=`.
-fn secret_setting(line: &str, is_data_file: bool) -> Option<Setting<'_>> {
-    let spaced = line.split_once(" = ").filter(|(name, _)| is_data_file && !name.contains('='));
-    let (name, rest) = spaced.or_else(|| line.split_once('='))?;
-    // The line can be commented out, or an item of a list in YAML.
-    let name = name.trim_start_matches([' ', '\t', '#', '-']);
-    let name = name.strip_prefix("export ").unwrap_or(name);
-    let quote = rest.chars().next().filter(|c| matches!(c, '"' | '\''));
-    let value = match quote {
-        Some(quote) => rest[1..].split_once(quote)?.0,
-        None => rest.split(char::is_whitespace).next()?,
-    };
-    let start = line.len() - rest.len() + usize::from(quote.is_some());
-    let special = if quote.is_some() { "\\" } else { "\\;&|<>()'\"" };
-    let has_secret = name.bytes().all(|byte| is_name_byte(byte) || b"-.".contains(&byte))
-        && (is_secret(Place::Command, name)
-            || is_secret(Place::Body, name)
-            || is_data_file && is_abbreviated_password(name, value))
-        && !is_switch(value);
-    let is_inert = !value.contains(|c: char| special.contains(c));
-    has_secret.then_some(Setting { name, value: start..start + value.len(), is_inert })
-}
-
-/// In a data file, any `NAME_PASS` is a password, unless its value is a URL or a path, as that of
-/// `PROXY_PASS` is.
-fn is_abbreviated_password(name: &str, value: &str) -> bool {
-    let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or(name);
-    ["pass", "passwd", "pw", "pwd"].iter().any(|word| last_word.eq_ignore_ascii_case(word))
-        && !value.contains("://")
-        && !value.starts_with('/')
 }

@@ -269,8 +269,7 @@ impl Walker<'_, '_> {
             self.secrets.visit(word, context.depth);
         }
         if !context.may_be_other_code {
-            self.secrets.visit_mysql(&command.words, context.depth);
-            self.secrets.visit_options(&command.words, context.depth);
+            self.secrets.visit_command(&command.words, context.depth);
         }
         for (redirect, body) in command.redirects.iter().rev().skip(command.inherited_redirects) {
             if *redirect == Redirect::Document {

@@ -83,7 +83,7 @@ impl Walker<'_, '_> {
                 }
                 if !context.may_be_other_code {
                     self.secrets.note_settings(program, arguments);
-                    self.secrets.visit_credentials(program, arguments, context.depth);
+                    self.secrets.visit_client(program, arguments, context.depth);
                 }
                 if !call.matches(&TEXT) {
                     self.apply_verbs(call, context);

@@ -1,6 +1,6 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use approval_shell::{Masked, analyze, mask};
+use approval_shell::{Analysis, Masked, analyze, mask};
 use proptest::prelude::*;
 
 use crate::bounds::random_line;
@@ -68,6 +68,9 @@ fn literal_secrets_are_masked() {
             "cat > a <<E\n-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2Vw\nreboot\n-----END\nE",
             "cat > a <<E\n-----BEGIN PRIVATE KEY-----\n█\nreboot\n-----END\nE",
         ),
+        ("helm upgrade a b --set token=a,replicas=0", "helm upgrade a b --set token=█,replicas=0"),
+        ("helm upgrade a b --set=c=d,token=a,e=0", "helm upgrade a b --set=c=d,token=█,e=0"),
+        ("acme --engine mysql --password Abc", "acme --engine mysql --password █"),
         ("TOKEN=a ls; : > b", "TOKEN=█ ls; : > b"),
         ("URL=redis://:abc@cache ./run", "URL=redis://:█@cache ./run"),
         ("curl -H 'Authorization: Bearer a.b-c' x", "curl -H 'Authorization: Bearer █' x"),
@@ -127,6 +130,10 @@ fn only_the_innermost_word_is_masked() {
         ("sh -c 'TOKEN=a; rm -rf src'", "sh -c 'TOKEN=█; rm -rf src'"),
         ("ssh a TOKEN='b; reboot'", "ssh a TOKEN='█; reboot'"),
         ("eval TOKEN='b reboot'", "eval TOKEN='█ reboot'"),
+        (
+            "sh -c 'echo Authorization: Bearer a|reboot'",
+            "sh -c 'echo Authorization: Bearer █|reboot'",
+        ),
         ("su -c 'TOKEN=b reboot'", "su -c 'TOKEN=█ reboot'"),
         ("env -S 'TOKEN=b reboot'", "env -S 'TOKEN=█ reboot'"),
         ("acme 'TOKEN=b;reboot'", "acme 'TOKEN=█;reboot'"),
@@ -174,11 +181,11 @@ fn what_may_run_or_name_a_target_stays_visible() {
         "psql -c '--password=1\nDROP TABLE t'",
         "psql 'password=a host=prod'",
         "curl -d 'token=a&action=delete' x",
-        "helm upgrade a b --set token=a,replicas=0",
-        "helm upgrade a b --set=token=a,replicas=0",
+        "kubectl delete pods -l app=shop,secret=prod",
+        "DB_PASSWORD=arn:aws:ssm:eu-west-1:111122223333:parameter/prod ./migrate",
+        "sudo -u postgres psql --password shop2",
         "curl https://prod.example/a:b@staging.example",
         "curl 'https://prod.example#:b@staging.example'",
-        "sh -c 'echo Authorization: Bearer a|reboot'",
         "curl -X DELETE https://a/pools?token=USDC",
         "curl -X DELETE https://a/secrets?secret=production-database",
         "curl https://a/swap?from_token=0123456789abcdef",
@@ -278,6 +285,18 @@ fn line_without_secrets_needs_no_key() {
     mask("terraform apply", "Apply", |_| unreachable!());
 }
 
+/// The usual ways to introduce a secret.
+const DRESSINGS: &[&str] = &[
+    "PASSWORD=",
+    "'host=db password=",
+    "\"ALTER ROLE a PASSWORD '",
+    "name: DB_PASSWORD\nvalue: ",
+    "Authorization=Basic ",
+    "'Authorization: Token ",
+    "+DB_PASSWORD=",
+    "--set a=b,password=",
+];
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2048))]
 
@@ -286,6 +305,30 @@ proptest! {
         let original = format!("{before} A_TOKEN=abc {after}");
         let sent = masked(&original, "").line;
         prop_assert!(sent == original || masked(&sent, "").line != sent);
+    }
+
+    #[test]
+    fn masking_keeps_every_program(
+        wrapper in prop::sample::select(&["", "acme ", "psql -c ", "eval ", "ssh a "][..]),
+        dressing in prop::sample::select(DRESSINGS),
+        rest in "(hunter2|;|\\||&&| |\n|'|\"|\\$\\(|\\)|`|dropdb a|reboot){1,6}",
+    ) {
+        let line = format!("{wrapper}{dressing}{rest}");
+        let Ok(before) = analyze(&line) else { return Ok(()) };
+        let sent = shown(&line, "").0;
+
+        let after = analyze(&sent).unwrap();
+        prop_assert_eq!(after.commands.len(), before.commands.len());
+        let words = |all: &Analysis<'_>| -> Vec<String> {
+            all.matches.iter().map(|found| found.words.clone()).collect()
+        };
+        prop_assert_eq!(words(&after), words(&before));
+        for (one, other) in before.commands.iter().zip(&after.commands) {
+            let program = |command: &str| command.split(' ').find(|word| !word.contains(['=', '\'', '"'])).map(str::to_owned);
+            if !line[one.clone()].contains(['\'', '"']) {
+                prop_assert_eq!(program(&sent[other.clone()]), program(&line[one.clone()]));
+            }
+        }
     }
 
     #[test]

@@ -143,6 +143,7 @@ fn every_rule_key_is_parsed() {
         refusals: Vec::new(),
         approvers_from: Vec::new(),
         fields: FieldTypes::new(),
+        stored_as_sent: Vec::new(),
         cases: Vec::new(),
     };
 

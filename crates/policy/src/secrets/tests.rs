@@ -1,0 +1,322 @@
+//! One table of cases for all entrances. In a case, `█` stands for the secret.
+
+use approval_api::{
+    digest::Context,
+    names::{Action, Text},
+};
+use approval_routes::{HttpRequest, Settings, Treatment, without_hidden_values};
+use approval_secrets::mask;
+use approval_shell::{mask_arguments, shorten_placeholders};
+use aws_lc_rs::hmac;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{
+    Requirement, file,
+    test_util::{backend, policy},
+};
+
+const POLICY: &str = r#"
+[actions.op]
+
+[actions.declared]
+fields = { api_key = "string", sql = "string", argv = "list" }
+
+[actions.exempt]
+stored_as_sent = ["argv", "env.value", "data.tls.key"]
+
+[[backends.shop.routes]]
+request = "POST /x"
+action = "op"
+workspace_id = "shop"
+"#;
+
+const PASSWORD: &str = "Invented4Tests7Only";
+const TOKEN: &str = concat!("ghp", "_0123456789abcdefghijABCDEFGHIJ012345");
+
+/// Texts with a secret. Each is also tried as a field, as an argument and in a here-document.
+const TEXTS: &[(&str, &str)] = &[
+    ("postgres://app:█@db/shop", PASSWORD),
+    ("host=db password=█ sslmode=require", PASSWORD),
+    ("auth.user=app,auth.password=█", PASSWORD),
+    ("CREATE ROLE app LOGIN PASSWORD '█';", PASSWORD),
+    ("alter user app with encrypted password E'█'", "letmein"),
+    ("ALTER USER 'a'@'%' IDENTIFIED WITH caching_sha2_password BY '█'", "letmein"),
+    ("CREATE USER app IDENTIFIED BY █;", "tiger2"),
+    ("SET PASSWORD FOR 'a'@'%' = '█'", "letmein"),
+    ("CREATE LOGIN app WITH PASSWORD = N'█'", "letmein"),
+    ("env:\n- name: DB_PASSWORD\n  value: █\n- name: HOST\n  value: db\n", "letmein"),
+    ("- value: \"█\"\n  name: DB_PASSWORD\n- value: db\n  name: HOST\n", "letmein"),
+    ("-    - name: DB_PASSWORD\n-      value: █\n", "letmein"),
+    ("ParameterKey=DBPassword,ParameterValue=█", "letmein"),
+    (r#"[{"name":"GITLAB_TOKEN","value":"█"}]"#, PASSWORD),
+    ("Authorization: Basic █", "YXBwOmxldG1laW4="),
+    ("Proxy-Authorization: Negotiate █", PASSWORD),
+    ("Authorization: Token token=█", PASSWORD),
+    ("Authorization: AWS4-HMAC-SHA256 SignedHeaders=host, Signature=█", "0f1e2d3c4b5a6978"),
+    (r#"{"Authorization":"█"}"#, PASSWORD),
+    ("@@ -1 +1,2 @@\n DEBUG=0\n+DB_PASSWORD=█\n", "letmein"),
+    ("-█", TOKEN),
+    (
+        "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tC█Ci0tLS0tRU5EIFBSSVZBVEUgS0VZLS0tLS0K",
+        "kludmVudGVkNFRlc3RzN09ubHkw",
+    ),
+    ("[db]password=█", PASSWORD),
+    ("//registry.example/:_authToken=█", PASSWORD),
+    ("\x1b[32m█\x1b[0m", TOKEN),
+    ("\x1b[1;34mDB_PASSWORD\x1b[0m=\x1b[32m█\x1b[0m", "letmein"),
+    (r"first line\n█", TOKEN),
+    ("client_secret=█", "ab18Q~Invented4Tests.x_y"),
+    ("password: █", "Summer.2026"),
+    (r#"{"user":"app","password":"█"}"#, "InventedForTests"),
+    (r#"{\"password\":\"█\"}"#, "letmein"),
+];
+
+/// Fields whose secret only their neighbours give away.
+const FIELDS: &[(&str, &str)] = &[
+    (r#"{"password":"█"}"#, "correct horse"),
+    (r#"{"env":[{"name":"DB_PASSWORD","value":"█"},{"name":"HOST","value":"db"}]}"#, "letmein"),
+    (r#"{"Name":"db_password","Type":"SecureString","Value":"█"}"#, "letmein"),
+    (r#"{"temporary":false,"type":"password","value":"█"}"#, "letmein"),
+    (r#"{"password":{"temporary":false,"value":"█"}}"#, "letmein"),
+    (r#"{"headers":{"Authorization":"Basic █"}}"#, "YXBwOmxldG1laW4="),
+    (r#"{"headers":[{"name":"Authorization","value":"Token █"}]}"#, PASSWORD),
+    (r#"{"flags":["--password","█"]}"#, "hunter2"),
+];
+
+/// The words of commands, separated by two spaces.
+const COMMANDS: &[&str] = &[
+    "curl  -u  admin:█  https://shop.example",
+    "curl  -H  X-Api-Key: █  https://shop.example",
+    "kubectl  --token=█  get  pods",
+    "kubectl  --token  █  get  pods",
+    "mysql  -uroot  -p█  shop",
+    "env  VAULT_TOKEN=█  vault  status",
+    "redis-cli  -a  █  ping",
+    "aws  rds  create-db-instance  --engine  mysql  --master-user-password  █",
+    "helm  upgrade  shop  .  --set  auth.user=app,auth.token=█",
+    "docker  exec  db  psql  -c  ALTER ROLE app PASSWORD '█'",
+];
+
+/// No entrance refuses or hides these.
+const READABLE: &[&str] = &[
+    r#"{"DB_PASSWORD":"arn:aws:secretsmanager:eu-west-1:111122223333:secret:prod-db"}"#,
+    r#"{"a_password":"${PROD_PASSWORD}","b_password":"$DB_PASSWORD","c_password":"$(DB_PASSWORD)"}"#,
+    r#"{"api_key":"${{ secrets.API_KEY }}","password":"{{ .Values.password | quote }}"}"#,
+    r#"{"delete_api_key":"prod-payments"}"#,
+    r#"{"TokenValidityUnits":{"AccessToken":"hours","RefreshToken":"days"}}"#,
+    r#"{"password":{"secretName":"db"},"privateKey":{"algorithm":"ECDSA"}}"#,
+    r#"{"name":"DB_PASSWORD","value_digest":"0f1e2d3c4b5a69780f1e2d3c4b5a6978"}"#,
+    r#"{"name":"DB_PASSWORD","valueFrom":{"secretKeyRef":{"key":"password","name":"db"}}}"#,
+    r#"{"name":"TLS_SECRET","value":"shop-tls"}"#,
+    r#"{"argv":["gcloud","secrets","versions","destroy","1","--secret=prod-db"]}"#,
+    r#"{"argv":["docker","run","--name","mysql","-p3306:3306","mysql"]}"#,
+    r#"{"argv":["psql","--password","shop2"],"tags":["token=USDC"]}"#,
+    r#"{"authorization":"ticket CHG0012345"}"#,
+];
+
+/// These are probably no secrets, so they are not refused. But they could be, so they are hidden.
+const DOUBTFUL: &[(&str, &str)] = &[
+    (r#"{"stdin":"The form is postgresql://login:█@hostname:port/dbname"}"#, "password"),
+    (r#"{"secretKey":"█","secretName":"metrics"}"#, "store"),
+    (r#"{"secretKey":"█"}"#, "store.yaml"),
+    (r#"{"existingSecretKey":"█"}"#, "metrics"),
+    (r#"{"accessToken":"█"}"#, "15m"),
+    (r#"{"password":"█"}"#, "$ecretWord"),
+    (r#"{"password":"█"}"#, "$ECRET_2026"),
+    (r#"{"password":"█"}"#, "${DB_PASSWORD:-hunter2}"),
+    (r#"{"password":"█"}"#, "{{ .Values.password | default 'hunter2' }}"),
+    (r#"{"password":"█"}"#, "/looks/like/a/path"),
+    (r#"{"password":"█"}"#, "sha256:0f0f"),
+    (r#"{"password":{"new":"█"}}"#, "letmein"),
+    (r#"{"reset_password":"█"}"#, "correct-horse"),
+    (r#"{"rotate_api_key":"█"}"#, "correct-horse"),
+    (r#"{"delete_api_key":"█"}"#, "0193b6f2-7c1e-7d40"),
+];
+
+/// The violations of a direct call.
+fn refusals(action: &str, context: &Value) -> Vec<Violation> {
+    let context = Context::new(context.as_object().unwrap().clone()).unwrap();
+    let operation =
+        Operation { action: Action::parse(action).unwrap(), context, ..Operation::example() };
+    match policy(POLICY).requirement(&operation, None, &Text::empty(), None).unwrap() {
+        Requirement::Gated(terms) => terms.secret_fields,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn refused(action: &str, context: &Value) -> Vec<String> {
+    refusals(action, context).into_iter().map(|violation| violation.field).collect()
+}
+
+/// What approvers see of a body, with a space for each hidden value.
+fn proxied(body: &Value) -> Value {
+    let body = body.to_string();
+    let length = body.len().to_string();
+    let headers = &[("content-type", "application/json"), ("content-length", &length)];
+    let request = HttpRequest {
+        method: "POST",
+        target: "/x",
+        headers,
+        body: body.as_bytes(),
+        ..HttpRequest::default()
+    };
+    let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
+    let settings = Settings { redaction_key, ..Settings::default() };
+
+    let Treatment::Gated(gated) = backend(&policy(POLICY)).routes.gating(&request, &settings).0
+    else {
+        panic!("{body} is not held");
+    };
+    let context: Value = serde_json::from_str(gated.context.as_str()).unwrap();
+    let shown = without_hidden_values(context["request"]["body"].as_str().unwrap());
+    serde_json::from_str(&shown.replace("  (a token)", " ")).unwrap()
+}
+
+/// What the hook sends for the input of a tool, with `…` for each secret.
+fn hooked(input: &Value) -> Value {
+    let mut input = input.as_object().unwrap().clone();
+    mask_arguments(&mut input, &mut |_| [0; 32]);
+    serde_json::from_str(&shorten_placeholders(&Value::Object(input).to_string())).unwrap()
+}
+
+fn hooked_line(line: &str) -> String {
+    shorten_placeholders(&approval_shell::mask(line, "", |_| [0; 32]).line)
+}
+
+fn filled(case: &str, secret: &str) -> Value {
+    serde_json::from_str(&case.replace('█', secret)).unwrap()
+}
+
+#[track_caller]
+fn assert_hidden(case: &str, secret: &str) {
+    assert_eq!(proxied(&filled(case, secret)), filled(case, " "), "{secret}");
+    assert_eq!(hooked(&filled(case, secret)), filled(case, "…"), "{secret}");
+}
+
+#[track_caller]
+fn assert_kept_out(case: &str, secret: &str) {
+    assert_eq!(refused("op", &filled(case, secret)).len(), 1, "{case}");
+    assert_hidden(case, secret);
+}
+
+fn quoted(word: &str) -> String {
+    if word.contains([' ', '\'']) { format!("\"{word}\"") } else { word.to_owned() }
+}
+
+#[test]
+fn secret_in_a_text_is_kept_out_at_every_entrance() {
+    for (text, secret) in TEXTS {
+        assert_kept_out(&json!({ "a": text }).to_string(), secret);
+        assert_eq!(mask(&text.replace('█', secret)), text.replace('█', "***"));
+
+        let argument = format!("curl -d '{}' x", text.replace('\'', r"'\''"));
+        for line in [argument, format!("kubectl apply -f - <<'E'\n{text}\nE")] {
+            assert_eq!(hooked_line(&line.replace('█', secret)), line.replace('█', "…"));
+        }
+    }
+}
+
+#[test]
+fn secret_in_a_field_is_kept_out_at_every_entrance() {
+    for (case, secret) in FIELDS {
+        assert_kept_out(case, secret);
+    }
+}
+
+#[test]
+fn secret_in_a_command_is_kept_out_at_every_entrance() {
+    for command in COMMANDS {
+        let argv: Vec<&str> = command.split("  ").collect();
+        let line = argv.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
+        let sent = line.replace('█', PASSWORD);
+
+        assert_kept_out(&json!({ "argv": argv }).to_string(), PASSWORD);
+        assert_eq!(hooked_line(&sent), line.replace('█', "…"));
+        assert!(!mask(&sent).contains(PASSWORD), "{line}");
+
+        let wrapped = json!({ "argv": ([&["sudo", "-E"], &argv[..]].concat()) }).to_string();
+        assert_eq!(refused("op", &filled(&wrapped, PASSWORD)).len(), 1, "{line}");
+        assert_eq!(refused("op", &json!({ "argv": ["sh", "-c", sent] })), ["context.argv[2]"]);
+    }
+}
+
+#[test]
+fn reference_target_and_setting_are_readable_at_every_entrance() {
+    for case in READABLE {
+        let sent = filled(case, "");
+
+        assert_eq!(refused("op", &sent), [""; 0], "{case}");
+        assert_eq!(proxied(&sent), sent);
+        assert_eq!(hooked(&sent), sent);
+    }
+}
+
+#[test]
+fn doubtful_value_is_hidden_but_not_refused() {
+    let sealed = format!("AgB{}", "Yr6u".repeat(180)) + "w";
+    for (case, value) in DOUBTFUL.iter().chain(&[(r#"{"password":"█"}"#, sealed.as_str())]) {
+        assert_eq!(refused("op", &filled(case, value)), [""; 0], "{case} {value}");
+        assert_hidden(case, value);
+    }
+}
+
+#[test]
+fn code_that_is_dressed_up_as_a_pair_stays_visible() {
+    let case = json!({ "name": "DB_PASSWORD", "value": "█; reboot" }).to_string();
+    assert_kept_out(&case, "a");
+
+    for sent in [
+        json!({ "args": ["$(DB_PASSWORD)"], "env": [{ "name": "DB_PASSWORD", "value": "reboot" }] }),
+        json!({ "name": "password", "op": "replace", "path": "/image", "value": "evil" }),
+        json!({ "password": { "run": ["rm -rf /"] } }),
+    ] {
+        assert_eq!(proxied(&sent), sent);
+        assert_eq!(hooked(&sent), sent);
+    }
+}
+
+#[test]
+fn declared_field_is_searched_but_its_name_is_no_evidence() {
+    let context = |api_key: &str, sql: &str, argument: &str| json!({ "api_key": api_key, "sql": sql, "argv": ["kubectl", argument] });
+    let sql = "SELECT dblink_exec('postgres://app:hunter2@db/shop', 'VACUUM')";
+
+    assert_eq!(refused("declared", &context("payments", "VACUUM", "version")), [""; 0]);
+    assert_eq!(refused("op", &context("payments", "VACUUM", "version")), ["context.api_key"]);
+    assert_eq!(
+        refused("declared", &context(TOKEN, sql, "--token=abc")),
+        ["context.api_key", "context.argv[1]", "context.sql"]
+    );
+}
+
+#[test]
+fn only_the_listed_paths_are_stored_as_sent_and_they_stay_optional() {
+    let context = json!({
+        "argv": [TOKEN],
+        "argv2": [TOKEN],
+        "data": { "tls.key": TOKEN },
+        "env": [{ "note": TOKEN, "value": TOKEN }],
+    });
+
+    assert_eq!(refused("exempt", &context), ["context.argv2[0]", "context.env[0].note"]);
+    assert_eq!(refused("exempt", &json!({})), [""; 0]);
+}
+
+#[test]
+fn refusal_names_the_remedy_and_the_path_to_exempt() {
+    let found = refusals("op", &json!({ "argv": [TOKEN], "env": [{ "value": TOKEN }] }));
+
+    assert!(found[0].description.contains("pass it in the environment"), "{found:?}");
+    assert!(found[1].description.ends_with(r#"add "env.value" to the `stored_as_sent` of op"#));
+}
+
+#[test]
+fn stored_as_sent_takes_only_plain_paths_of_one_action() {
+    for text in [
+        "[actions.a]\nstored_as_sent = ['env[0].value']",
+        "[actions.a]\nstored_as_sent = ['*']",
+        "[defaults]\nstored_as_sent = ['argv']\n[actions.a]",
+    ] {
+        assert!(file::parse(text).unwrap_err()[0].message.starts_with("stored_as_sent"), "{text}");
+    }
+}

@@ -1,0 +1,378 @@
+//! Recognises secrets in the words of a command. The caller says what the words are.
+//!
+//! More names count here than in a text, such as `--token`. A secret can have any characters, so
+//! the caller must decide whether hiding it could conceal something that runs.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use crate::{
+    authorization,
+    names::{Place, is_any, is_name_char, is_secret, is_switch_name, letters},
+    readable::{is_readable, is_switch},
+    shapes,
+    text::{Encoding, Kind, Secret, hideable_secrets},
+    values::{is_doubtful, is_random, is_secret_value},
+};
+
+/// A shorter value is more likely a name, as in `?token=USDC`.
+const MIN_QUERY_SECRET_BYTES: usize = 16;
+
+/// The fields of JSON that hold a command, or its arguments.
+const COMMAND_FIELDS: [&str; 5] = ["args", "argv", "cmd", "command", "entrypoint"];
+
+/// In these programs, the rest of a word that starts with `-p` is the password.
+const MYSQL_CLIENTS: [&str; 6] =
+    ["mysql", "mysqladmin", "mysqldump", "mariadb", "mariadb-admin", "mariadb-dump"];
+
+/// In programs whose names start like this, `--password` prompts, and a database follows it.
+const PROMPTING_CLIENTS: [&str; 6] = ["mysql", "mariadb", "psql", "pg", "dropdb", "dropuser"];
+
+/// How the names of secret headers end, besides those of any secret. `key` alone is not enough,
+/// because such a header can name the target.
+const HEADER_ENDINGS: [&str; 6] =
+    ["auth", "authkey", "authorization", "applicationkey", "cookie", "subscriptionkey"];
+
+/// A secret, and the index of its word.
+pub type Argument<'a> = (usize, Secret<'a>);
+
+/// The parts of the secrets in a word or a document that can be hidden in any language.
+pub fn in_text(text: &str) -> Vec<Secret<'_>> {
+    let has_url = text.contains("://");
+    let mut secrets = hideable_secrets(text, Encoding::Plain);
+    // A token in the path of a file is its name.
+    secrets.retain(|Secret { kind, range, .. }| {
+        let is_in_path = text[..range.start].ends_with('/') || text[range.end..].starts_with('/');
+        *kind != Kind::Token || has_url || !is_in_path
+    });
+    secrets
+}
+
+/// The whole passwords of URLs, and the whole bearer tokens of headers.
+pub fn in_urls_and_headers(text: &str) -> impl Iterator<Item = Secret<'_>> {
+    let passwords =
+        shapes::url_passwords(text).map(|range| Secret::shaped(Kind::UrlPassword, range));
+    let tokens = authorization::bearer_tokens(text).filter(|token| {
+        authorization::before_scheme(text, token).trim_end_matches(' ').ends_with([':', '='])
+    });
+    passwords.chain(tokens.map(|range| Secret::shaped(Kind::Credentials, range)))
+}
+
+/// The values in `NAME=value`, `--name=value`, `--option=NAME=value`, `a=1,NAME=value` and the
+/// query of a URL. They can overlap.
+pub fn in_word(word: &str) -> Vec<Secret<'_>> {
+    if !word.contains('=') {
+        return Vec::new();
+    }
+
+    let mut found = if word.contains('?') { in_query(word) } else { Vec::new() };
+    found.extend(named_value(word, 0..word.len()));
+    if word.contains(',') && !word.contains(char::is_whitespace) {
+        let mut start = 0;
+        for item in word.split(',') {
+            found.extend(named_value(word, start..start + item.len()));
+            start += item.len() + 1;
+        }
+    }
+    found
+}
+
+fn named_value(word: &str, item: Range<usize>) -> Option<Secret<'_>> {
+    let text = &word[item.clone()];
+    let mut start = item.start;
+    for name in text.split('=').take(if text.starts_with('-') { 2 } else { 1 }) {
+        start += name.len() + 1;
+        // `git -c alias.token=…` defines a command.
+        if !name.chars().all(is_name_char) || name.starts_with("alias.") {
+            return None;
+        }
+        if is_secret(Place::Command, name) {
+            let value = word.get(start..item.end)?;
+            return (!is_readable(name, value)).then_some(Secret::named(name, start..item.end));
+        }
+    }
+    None
+}
+
+/// The secrets in the query of `URL` or `name=URL`. A value has no character that could start
+/// another parameter or a path, not even after decoding.
+fn in_query(word: &str) -> Vec<Secret<'_>> {
+    let has_url = is_url(word) || word.split_once('=').is_some_and(|(_, value)| is_url(value));
+    if !has_url || word.contains(char::is_whitespace) {
+        return Vec::new();
+    }
+    let before_fragment = word.split('#').next().unwrap_or(word);
+    let Some((path, query)) = before_fragment.split_once('?') else { return Vec::new() };
+
+    let mut found = Vec::new();
+    let mut start = path.len() + 1;
+    for parameter in query.split('&') {
+        let end = start + parameter.len();
+        if let Some((name, value)) = parameter.split_once('=')
+            && is_secret(Place::Query, name)
+            // It often names the secret that the request acts on.
+            && !name.eq_ignore_ascii_case("secret")
+            && value.len() >= MIN_QUERY_SECRET_BYTES
+            && value.chars().all(is_name_char)
+        {
+            found.push(Secret::named(name, end - value.len()..end));
+        }
+        start = end + 1;
+    }
+    found
+}
+
+fn is_url(text: &str) -> bool {
+    text.starts_with("https://") || text.starts_with("http://")
+}
+
+/// The value in a `NAME=value` line of a file, without its quotes. Only a data file, such as AWS's
+/// `credentials`, may have spaces around the `=`.
+pub fn in_setting(line: &str, is_data_file: bool) -> Option<Secret<'_>> {
+    let spaced = line.split_once(" = ").filter(|(name, _)| is_data_file && !name.contains('='));
+    let (name, rest) = spaced.or_else(|| line.split_once('='))?;
+    // The line can be commented out, or an item of a list in YAML.
+    let name = name.trim_start_matches([' ', '\t', '#', '-']);
+    let name = name.strip_prefix("export ").unwrap_or(name);
+    let quote = rest.chars().next().filter(|c| matches!(c, '"' | '\''));
+    let value = match quote {
+        Some(quote) => rest[1..].split_once(quote)?.0,
+        None => rest.split(char::is_whitespace).next()?,
+    };
+
+    // In a data file, any `NAME_PASS` is a password, unless its value is a URL or a path, as that
+    // of `PROXY_PASS` is.
+    let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or(name);
+    let is_abbreviated = is_data_file
+        && is_any(last_word, &["pass", "passwd", "pw", "pwd"])
+        && !value.contains("://")
+        && !value.starts_with('/');
+    let has_secret = name.chars().all(is_name_char)
+        && (is_secret(Place::Command, name) || is_secret(Place::Body, name) || is_abbreviated)
+        && !is_readable(name, value);
+    let start = line.len() - rest.len() + usize::from(quote.is_some());
+    has_secret.then_some(Secret::named(name, start..start + value.len()))
+}
+
+/// The values in `--token X` and `-H 'X-Api-Key: X'`, whatever the program is.
+pub fn in_options<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
+    let mut found = Vec::new();
+    for (index, &[option, value]) in words.array_windows().enumerate() {
+        if !matches!((option.as_bytes(), value.as_bytes()), ([b'-', ..], _) | (_, [b'-', ..])) {
+            continue;
+        }
+        if matches!(option, "-H" | "--header") || value.starts_with("--header=") {
+            found.extend(header_value(value).map(|range| (index + 1, Secret::named("", range))));
+        } else if is_secret_option(option, value) {
+            found.push((index + 1, Secret::named(option, 0..value.len())));
+        }
+    }
+
+    if found.iter().any(|(_, secret)| secret.name == "--password")
+        && let Some((client, _)) = programs(words)
+            .find(|(_, program)| PROMPTING_CLIENTS.iter().any(|client| program.starts_with(client)))
+    {
+        found.retain(|(at, secret)| {
+            secret.name != "--password" || *at < client || is_random(words[*at])
+        });
+    }
+    found
+}
+
+/// The words that could name a program, without their directories. In `--engine mysql`, none does.
+fn programs<'a>(words: &[&'a str]) -> impl Iterator<Item = (usize, &'a str)> {
+    words.iter().enumerate().filter_map(|(at, word)| {
+        let previous = words[..at].last().unwrap_or(&"");
+        let is_value = previous.len() > 2 && previous.starts_with("--") && !previous.contains('=');
+        (!is_value).then(|| (at, word.rsplit('/').next().unwrap_or(word)))
+    })
+}
+
+/// Only the program knows whether its option takes a value. So a word that could be a subcommand,
+/// a path or another option is no secret.
+fn is_secret_option(option: &str, value: &str) -> bool {
+    let Some(name) = option.strip_prefix("--") else { return false };
+    (is_secret(Place::Command, name) || is_secret(Place::Body, name) && is_random(value))
+        && !name.contains('=')
+        // It usually names the secret that the command acts on.
+        && name != "secret"
+        && !is_switch_name(name)
+        && !value.chars().all(|c| c.is_ascii_lowercase() || "-_:./".contains(c))
+        && !is_readable(name, value)
+        && !value.starts_with(['-', '/', '.', '~'])
+}
+
+/// The secret in `X-Api-Key: X` or `Authorization: Basic X`.
+fn header_value(header: &str) -> Option<Range<usize>> {
+    let (name, value) = header.split_once(':')?;
+    let name_letters = letters(name);
+    let has_secret = is_secret(Place::Command, name)
+        || HEADER_ENDINGS.iter().any(|ending| name_letters.ends_with(ending));
+    let value = value.trim_start_matches(' ');
+    let secret = match value.split_once(' ') {
+        Some((scheme, rest)) if scheme.chars().all(char::is_alphabetic) => rest,
+        _ => value,
+    };
+    (has_secret && !is_switch(secret)).then_some(header.len() - secret.len()..header.len())
+}
+
+/// The passwords in options such as `curl -u user:X`, if the first word is such a client.
+pub fn in_client<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
+    let [program, subcommand, ..] = *words else { return Vec::new() };
+    passwords(words, |previous, word| client_password(program, subcommand, previous, word))
+}
+
+/// Like [`in_client`], for `mysql -pX`. The first word must surely be the program: behind a wrapper,
+/// `mysql` may be a container's name, and `-p` the wrapper's option.
+pub fn in_mysql<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
+    if !words.first().is_some_and(|program| MYSQL_CLIENTS.contains(program)) {
+        return Vec::new();
+    }
+    passwords(words, |previous, word| {
+        word.strip_prefix("-p").filter(|_| is_complete_argument(previous))
+    })
+}
+
+/// `password` gets the previous word and a word, and returns the end of that word.
+fn passwords<'a>(
+    words: &[&'a str],
+    password: impl Fn(&str, &'a str) -> Option<&'a str>,
+) -> Vec<Argument<'a>> {
+    let pairs = words.array_windows().take_while(|[_, word]| *word != "--").enumerate();
+    let found = pairs.filter_map(|(index, &[previous, word])| {
+        let password = password(previous, word).filter(|password| !password.is_empty())?;
+        Some((index + 1, Secret::named("", word.len() - password.len()..word.len())))
+    });
+    found.collect()
+}
+
+fn client_password<'a>(
+    program: &str,
+    subcommand: &str,
+    previous: &str,
+    word: &'a str,
+) -> Option<&'a str> {
+    let password = match (program, previous) {
+        ("curl", "-u" | "-su" | "-U" | "--user" | "--proxy-user")
+        | ("http" | "https" | "xh", "-a" | "--auth") => word.split_once(':')?.1,
+        ("curl", _) if word.starts_with("-u") || word.starts_with("--user=") => {
+            word.split_once(':')?.1
+        }
+        ("redis-cli" | "valkey-cli", "-a" | "--pass")
+        | ("mongo" | "mongosh" | "mongorestore" | "twine", "-p")
+        | ("sqlcmd", "-P") => word,
+        ("docker" | "podman" | "az" | "oc" | "cf", "-p") if subcommand == "login" => word,
+        _ => return None,
+    };
+    (!password.starts_with(['-', '/'])).then_some(password)
+}
+
+/// Whether a word starts like an option of [`in_client`] or [`in_mysql`]. Few commands have one.
+fn may_introduce_password(word: &str) -> bool {
+    matches!(
+        word.as_bytes(),
+        [b'-', b'a' | b'p' | b'P' | b's' | b'u' | b'U', ..] | [b'-', b'-', b'a' | b'p' | b'u', ..]
+    )
+}
+
+/// Whether a word names one of the clients of [`in_client`] and [`in_mysql`].
+fn is_client(program: &str) -> bool {
+    let options = ["-u", "-a", "-p", "-P"];
+    MYSQL_CLIENTS.contains(&program)
+        || options.iter().any(|option| client_password(program, "login", option, "a:b").is_some())
+}
+
+/// Whether a MySQL client surely reads the word after this one as an option, and not as a value.
+fn is_complete_argument(word: &str) -> bool {
+    let has_value = word.starts_with("--") && word.contains('=')
+        || word.len() > 2 && ["-u", "-h", "-P", "-D"].iter().any(|name| word.starts_with(name));
+    !word.contains(['{', '*', '?', '[', '$', '`']) && (has_value || !word.starts_with('-'))
+}
+
+pub(crate) fn is_command_name(field: &str) -> bool {
+    is_any(field, &COMMAND_FIELDS)
+}
+
+/// The secrets in the list of a JSON field, in ascending order. If the field is not known to hold a
+/// command, only options with an unmistakable name count.
+pub(crate) fn in_list<'a>(field: &str, words: &[&'a str]) -> Vec<Argument<'a>> {
+    let mut found = in_options(words);
+    if !is_command_name(field) {
+        found.retain(|(_, secret)| is_secret(Place::Body, secret.name));
+        return found;
+    }
+
+    found.extend(in_client(words).into_iter().chain(in_mysql(words)));
+    for (index, word) in words.iter().enumerate() {
+        found.extend(in_word(word).into_iter().map(|secret| (index, secret)));
+    }
+    // `--tls-secret=shop` and the label `secret=prod` name what a command acts on.
+    found.retain(|(at, secret)| {
+        let value = &words[*at][secret.range.clone()];
+        is_secret(Place::Body, secret.name) || !is_doubtful(secret.name, value)
+    });
+    found.sort_by_key(|(at, _)| *at);
+    found
+}
+
+/// The indexes of the words that a context must not have. Unlike [`in_list`], this also finds a
+/// client behind a wrapper such as `sudo`, because a refusal conceals nothing.
+pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<usize> {
+    let mut found = in_list(field, words);
+    if is_command_name(field) {
+        found.extend(in_wrapped_clients(words));
+    }
+    let found = found.into_iter().filter(|(at, secret)| is_unmistakable(secret, words[*at]));
+    found.map(|(at, _)| at).collect()
+}
+
+fn is_unmistakable(secret: &Secret<'_>, word: &str) -> bool {
+    let value = &word[secret.range.clone()];
+    is_secret_value(secret.name, value) && !is_doubtful(secret.name, value)
+}
+
+/// A client's arguments end at an operator. They also end at the next client but one, which keeps
+/// the work linear, and allows a host in `mysql -h mysql -pX`.
+fn in_wrapped_clients<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
+    if !words.iter().any(|word| may_introduce_password(word)) {
+        return Vec::new();
+    }
+    let clients: Vec<(usize, &str)> = programs(words).filter(|(_, name)| is_client(name)).collect();
+    let mut found = Vec::new();
+    for (index, &(start, program)) in clients.iter().enumerate() {
+        let end = clients.get(index + 2).map_or(words.len(), |(next, _)| *next);
+        let arguments = words[start + 1..end]
+            .iter()
+            .take_while(|word| !matches!(**word, "&&" | "||" | "|" | ";"));
+        let command: Vec<&str> = [program].into_iter().chain(arguments.copied()).collect();
+        let secrets = in_client(&command).into_iter().chain(in_mysql(&command));
+        found.extend(secrets.map(|(at, secret)| (start + at, secret)));
+    }
+    found
+}
+
+/// The unmistakable secrets of the commands in a text, which only the rules for commands find. The
+/// text is not parsed, but split at white space.
+pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
+    let mut found = Vec::new();
+    for line in text.split(['\n', ';']).filter(|line| line.contains(['-', '='])) {
+        let words: Vec<&str> =
+            line.split_ascii_whitespace().map(|word| word.trim_matches(['"', '\'', '`'])).collect();
+        let mut secrets = in_options(&words);
+        secrets.extend(in_wrapped_clients(&words));
+        for (index, word) in words.iter().enumerate() {
+            // The rules for text have judged the unmistakable names, and know source code.
+            let named = in_word(word).into_iter().filter(|one| !is_secret(Place::Body, one.name));
+            secrets.extend(named.map(|secret| (index, secret)));
+        }
+
+        for (at, secret) in secrets {
+            let start = words[at].as_ptr().addr() - text.as_ptr().addr();
+            let value = words[at][secret.range.clone()].trim_start_matches(['"', '\'']);
+            let range = secret.range.end - value.len()..secret.range.end;
+            if is_unmistakable(&Secret { range: range.clone(), ..secret }, words[at]) {
+                found.push(Secret { range: start + range.start..start + range.end, ..secret });
+            }
+        }
+    }
+    found
+}

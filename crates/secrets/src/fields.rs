@@ -1,0 +1,244 @@
+//! Finds what the proxy and the hook hide in the fields of a body, a query or a tool's arguments.
+//!
+//! Only a string is ever hidden, so that a sender cannot conceal a structure from approvers by
+//! giving it a secret's name.
+
+use std::{cell::OnceCell, ops::Range};
+
+use crate::{
+    authorization, commands,
+    json::{self, Field, Json},
+    names::{Place, ends_with_any, is_secret, letters},
+    pairs,
+    readable::{is_readable, is_switch},
+    text::{Encoding, Secret, hideable, hideable_parts, joined},
+    values::is_digest,
+    variables::Reads,
+};
+
+/// How the names of fields end that describe a secret, as in `privateKey: {algorithm: "RSA"}`.
+const DESCRIPTIONS: [&str; 19] = [
+    "algorithm",
+    "arn",
+    "description",
+    "encoding",
+    "env",
+    "existingsecret",
+    "file",
+    "format",
+    "from",
+    "length",
+    "mode",
+    "name",
+    "path",
+    "policy",
+    "provider",
+    "ref",
+    "size",
+    "source",
+    "type",
+];
+
+/// What a backend adds to the built-in rules.
+#[derive(Default)]
+pub struct FieldRules<'a> {
+    /// The complete names of more secret fields. Every value except a switch is hidden there.
+    pub names: &'a [String],
+    /// The paths of values that stay as they are.
+    pub exempt: Vec<Vec<String>>,
+    /// Whether names can have a vendor prefix, such as `example.com/password` in MCP's `_meta`.
+    /// Elsewhere, a name with a slash is taken for a path, and is not secret by default.
+    pub has_prefixes: bool,
+}
+
+/// Why all strings of a field are secret.
+#[derive(Clone, Copy)]
+enum Secrecy<'a> {
+    Listed,
+    Named(&'a str),
+}
+
+impl Secrecy<'_> {
+    fn hides(self, value: &str) -> bool {
+        match self {
+            Self::Listed => !is_switch(value),
+            Self::Named(name) => !is_readable(name, value),
+        }
+    }
+}
+
+impl FieldRules<'_> {
+    /// Whether the whole value of a field is hidden.
+    pub fn hides(&self, name: &str, value: &str) -> bool {
+        self.secrecy(name).is_some_and(|secrecy| secrecy.hides(value))
+    }
+
+    fn secrecy<'n>(&self, name: &'n str) -> Option<Secrecy<'n>> {
+        let unprefixed = match name.split_once('/') {
+            Some((_, rest)) if self.has_prefixes => rest,
+            Some(_) | None => name,
+        };
+        if name.contains('\0') {
+            // Some backends truncate a name there, and would read the value as another field's.
+            None
+        } else if self.names.iter().any(|listed| letters(listed) == letters(name)) {
+            Some(Secrecy::Listed)
+        } else {
+            is_secret(Place::Body, unprefixed).then_some(Secrecy::Named(unprefixed))
+        }
+    }
+}
+
+/// Like [`hideable`], for the `name=value` field at the byte range `field` of a form or a query. Its
+/// neighbours can give a secret away, as in `key=DB_PASSWORD&value=hunter2`. The ranges are
+/// relative to the field.
+pub fn in_form_field(form: &str, field: Range<usize>) -> Vec<Range<usize>> {
+    let text = &form[field.clone()];
+    let mut found = hideable(text, Encoding::Percent);
+    if text.split_once('=').is_some_and(|(name, _)| pairs::is_value_name(name)) {
+        let previous = form[..field.start].rsplit('&').nth(1);
+        for neighbour in previous.into_iter().chain(form[field.end..].split('&').nth(1)) {
+            let start = neighbour.len() + 1;
+            let secrets = hideable(&format!("{neighbour}&{text}"), Encoding::Percent).into_iter();
+            let own = secrets.filter(|secret| secret.start >= start);
+            found.extend(own.map(|secret| secret.start - start..secret.end - start));
+        }
+    }
+    joined(text, found)
+}
+
+/// A string of a JSON text.
+pub struct JsonString {
+    /// Its place in the text, with its quotes.
+    pub range: Range<usize>,
+    pub hidden: Hidden,
+}
+
+pub enum Hidden {
+    Whole,
+    /// Byte ranges of the decoded string, in ascending order. Usually there are none.
+    Parts(Vec<Range<usize>>),
+}
+
+/// All strings of a JSON text that are neither exempt nor the names of fields, in ascending order.
+/// `json` must be valid, and its depth must have been limited.
+pub fn in_json(json: &str, rules: &FieldRules<'_>) -> Vec<JsonString> {
+    let root = &Json::parse(json);
+    let mut search =
+        Search { rules, root, reads: OnceCell::new(), path: Vec::new(), found: Vec::new() };
+    search.visit(root, "", None, Vec::new());
+    search.found
+}
+
+struct Search<'a> {
+    rules: &'a FieldRules<'a>,
+    root: &'a Json<'a>,
+    /// A container's command can read the variable that another field sets.
+    reads: OnceCell<Reads<'a>>,
+    path: Vec<String>,
+    found: Vec<JsonString>,
+}
+
+impl<'a> Search<'a> {
+    /// `name` is that of the nearest field. `secrets` are those that only the neighbours of a
+    /// string give away.
+    fn visit(
+        &mut self,
+        value: &'a Json<'a>,
+        name: &'a str,
+        secrecy: Option<Secrecy<'a>>,
+        secrets: Vec<Secret<'a>>,
+    ) {
+        if self.rules.exempt.contains(&self.path) {
+            return;
+        }
+
+        match value {
+            Json::Object(fields) => self.visit_fields(fields, name, secrecy),
+            Json::List(items) => {
+                let words: Vec<&str> =
+                    items.iter().map(|item| item.as_str().unwrap_or("")).collect();
+                let mut arguments = commands::in_list(name, &words).into_iter().peekable();
+                for (index, item) in items.iter().enumerate() {
+                    let own = std::iter::from_fn(|| arguments.next_if(|(at, _)| *at == index));
+                    let secrets = own.map(|(_, secret)| secret).collect();
+                    self.path.push(index.to_string());
+                    self.visit(item, name, secrecy, secrets);
+                    self.path.pop();
+                }
+            }
+            Json::String(range, text) => {
+                let hidden = if secrecy.is_some_and(|secrecy| secrecy.hides(text)) {
+                    Hidden::Whole
+                } else {
+                    Hidden::Parts(self.parts(name, text, secrets))
+                };
+                self.found.push(JsonString { range: range.clone(), hidden });
+            }
+            Json::Other => {}
+        }
+    }
+
+    fn visit_fields(&mut self, fields: &'a [Field<'a>], name: &'a str, outer: Option<Secrecy<'a>>) {
+        let labels = json::labels(name, fields);
+        for (name, value) in fields {
+            let inherited = outer.filter(|outer| fields.len() == 1 && wraps(*outer, name, value));
+            let secrecy = match inherited {
+                Some(Secrecy::Listed) => inherited,
+                Some(Secrecy::Named(_)) | None => self.rules.secrecy(name).or(inherited),
+            };
+
+            let mut name = &**name;
+            let mut secrets = Vec::new();
+            // Every label must agree, or a sender could hide any value by adding one.
+            if let Some(text) = value.as_str().filter(|_| pairs::is_value_name(name)) {
+                if labels.iter().all(|label| is_hidden_value(label, text)) {
+                    secrets.extend(labels.iter().map(|label| Secret::named(label, 0..text.len())));
+                } else if let [label] = labels[..] {
+                    secrets = header_secrets(label, text);
+                }
+            }
+
+            self.path.push(name.to_string());
+            if name.contains('\0') {
+                name = "";
+            }
+            self.visit(value, name, secrecy, secrets);
+            self.path.pop();
+        }
+    }
+
+    fn parts(&self, name: &str, text: &str, secrets: Vec<Secret<'_>>) -> Vec<Range<usize>> {
+        let mut parts = hideable(text, Encoding::Plain);
+        for Secret { name, range, .. } in secrets.into_iter().chain(header_secrets(name, text)) {
+            let is_variable = !name.is_empty() && !name.starts_with('-');
+            if !(is_variable
+                && self.reads.get_or_init(|| Reads::new(self.root.strings())).contains(name))
+            {
+                parts.extend(hideable_parts(text, range, ""));
+            }
+        }
+        joined(text, parts)
+    }
+}
+
+/// Whether the only field of a secret's object holds that secret, as in GraphQL's
+/// `password: {set: "…"}`.
+fn wraps(outer: Secrecy<'_>, name: &str, value: &Json<'_>) -> bool {
+    let describes = matches!(outer, Secrecy::Named(_)) && ends_with_any(name, &DESCRIPTIONS);
+    // In `password: {run: "rm -rf /"}`, the value may be a command.
+    let may_be_command = value.strings().iter().any(|text| text.contains(' '));
+    matches!(name, "set" | "value") || !describes && !may_be_command
+}
+
+/// A generated key can look like a digest.
+fn is_hidden_value(label: &str, value: &str) -> bool {
+    pairs::is_secret(label, value) || is_digest(value) && pairs::is_secret_label(label, value)
+}
+
+fn header_secrets(name: &str, value: &str) -> Vec<Secret<'static>> {
+    if !authorization::is_header_name(name) {
+        return Vec::new();
+    }
+    authorization::in_value(value, 0).into_iter().map(|range| Secret::named("", range)).collect()
+}

@@ -1,0 +1,112 @@
+//! Splits a JSON text into its strings. Unlike `serde_json`, it keeps their places, and copies only
+//! those that have escapes.
+
+use std::{borrow::Cow, ops::Range};
+
+use memchr::memchr2;
+
+use crate::pairs;
+
+pub(crate) type Field<'a> = (Cow<'a, str>, Json<'a>);
+
+pub(crate) enum Json<'a> {
+    /// The range includes the quotes.
+    String(Range<usize>, Cow<'a, str>),
+    List(Vec<Json<'a>>),
+    Object(Vec<Field<'a>>),
+    /// A number, a boolean or null.
+    Other,
+}
+
+impl<'a> Json<'a> {
+    /// `text` must be valid, and its depth must have been limited.
+    pub(crate) fn parse(text: &'a str) -> Self {
+        Parser { text, position: 0 }.value().unwrap_or(Self::Other)
+    }
+
+    pub(crate) fn as_str(&self) -> Option<&str> {
+        if let Self::String(_, text) = self { Some(text) } else { None }
+    }
+
+    pub(crate) fn strings(&self) -> Vec<&str> {
+        match self {
+            Self::String(_, text) => vec![text],
+            Self::List(items) => items.iter().flat_map(Self::strings).collect(),
+            Self::Object(fields) => fields.iter().flat_map(|(_, value)| value.strings()).collect(),
+            Self::Other => Vec::new(),
+        }
+    }
+}
+
+/// The [labels](pairs) that an object has for its value. Without any, its own `name` is the label,
+/// as in `{"password": {"value": "hunter2", "temporary": true}}`.
+pub(crate) fn labels<'a>(name: &'a str, fields: &'a [Field<'a>]) -> Vec<&'a str> {
+    /// An object with more labels or more values is no pair. The limit keeps the work linear.
+    const MAX_FIELDS: usize = 4;
+
+    let strings = fields.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)));
+    let values = strings.clone().filter(|(name, _)| pairs::is_value_name(name)).count();
+    if !(1..=MAX_FIELDS).contains(&values) {
+        return Vec::new();
+    }
+    match pairs::labels(strings) {
+        labels if labels.len() > MAX_FIELDS => Vec::new(),
+        labels if labels.is_empty() => vec![name],
+        labels => labels,
+    }
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    position: usize,
+}
+
+impl<'a> Parser<'a> {
+    /// `None` after the last value of a list or an object.
+    fn value(&mut self) -> Option<Json<'a>> {
+        let bytes = self.text.as_bytes();
+        while let b',' | b':' | b' ' | b'\t' | b'\n' | b'\r' = bytes.get(self.position)? {
+            self.position += 1;
+        }
+
+        let start = self.position;
+        self.position += 1;
+        match bytes[start] {
+            b'}' | b']' => None,
+            b'"' => self.string(start),
+            b'[' => Some(Json::List(std::iter::from_fn(|| self.value()).collect())),
+            b'{' => {
+                let mut fields = Vec::new();
+                while let Some(Json::String(_, name)) = self.value() {
+                    fields.push((name, self.value()?));
+                }
+                Some(Json::Object(fields))
+            }
+            _ => {
+                while !matches!(bytes.get(self.position), Some(b',' | b'}' | b']') | None) {
+                    self.position += 1;
+                }
+                Some(Json::Other)
+            }
+        }
+    }
+
+    fn string(&mut self, start: usize) -> Option<Json<'a>> {
+        let bytes = self.text.as_bytes();
+        let mut has_escapes = false;
+        loop {
+            self.position += memchr2(b'"', b'\\', bytes.get(self.position..)?)? + 1;
+            if bytes[self.position - 1] == b'"' {
+                break;
+            }
+            has_escapes = true;
+            self.position += 1;
+        }
+
+        let written = &self.text[start..self.position];
+        // Half a surrogate pair cannot be decoded, so that string is read as it was written.
+        let decoded = if has_escapes { serde_json::from_str(written).ok() } else { None };
+        let text = decoded.map_or(Cow::Borrowed(&written[1..written.len() - 1]), Cow::Owned);
+        Some(Json::String(start..self.position, text))
+    }
+}

@@ -1,0 +1,38 @@
+//! Recognises a pair of fields such as `{"name": "DB_PASSWORD", "value": "hunter2"}`. The content of
+//! the first is the *label* of the second.
+
+use crate::{
+    names::{self, Place, ends_with_any},
+    values::{is_random, is_secret_value},
+};
+
+/// `value` and `ParameterValue`, but not `value_digest` or `valueFrom`.
+pub(crate) fn is_value_name(field: &str) -> bool {
+    ends_with_any(field, &["value"])
+}
+
+pub(crate) fn is_label_name(field: &str) -> bool {
+    ends_with_any(field, &["name", "key", "field", "path"])
+}
+
+/// The labels among the string fields of an object. `type` counts only if there is no other.
+pub(crate) fn labels<'a>(fields: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Vec<&'a str> {
+    let has_label = fields.clone().any(|(field, _)| is_label_name(field));
+    let labels = fields.filter(|(field, _)| is_label_name(field) || !has_label && *field == "type");
+    labels.map(|(_, label)| label).collect()
+}
+
+/// Whether a string could be the label of a secret, depending on the value beside it.
+pub fn may_be_secret_label(label: &str) -> bool {
+    names::is_secret(Place::Command, label) || names::is_secret(Place::Body, label)
+}
+
+/// A variable such as `TLS_SECRET` often holds a name, so its value must look generated.
+pub(crate) fn is_secret_label(label: &str, value: &str) -> bool {
+    names::is_secret(Place::Body, label)
+        || names::is_secret(Place::Command, label) && is_random(value)
+}
+
+pub(crate) fn is_secret(label: &str, value: &str) -> bool {
+    is_secret_label(label, value) && is_secret_value(label, value)
+}
