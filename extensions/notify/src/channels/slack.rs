@@ -51,7 +51,21 @@ fn escape_for_markdown(c: char) -> Option<&'static str> {
 }
 
 pub(super) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
-    delivery::send(channel.post(body(message).to_string().into())).await
+    match delivery::send(channel.post(body(message).to_string().into())).await {
+        // The status does not say whether the mention is the cause.
+        Err(SendError::Refused(_)) if message.is_severe => {
+            delivery::send(channel.post(body(&without_mention(message)).to_string().into())).await
+        }
+        sent => sent,
+    }
+}
+
+/// A workspace can forbid `@channel`, and one request must not block all later ones.
+pub(super) fn without_mention(message: &Message) -> Message {
+    tracing::warn!("a message with @channel was refused, so it is sent again without the mention");
+    let mut quiet = message.clone();
+    quiet.is_severe = false;
+    quiet
 }
 
 /// Whether the block or the text has no room for the follow-ups. People read only one of the two.

@@ -29,6 +29,10 @@ const LOST_MESSAGE_ERRORS: [&str; 5] = [
     "thread_not_found",
 ];
 
+/// A workspace's setting forbids the message, such as the one about who may use `@channel`. Longer
+/// codes with this prefix name other causes, such as `restricted_action_thread_locked`.
+const RESTRICTED: &str = "restricted_action";
+
 /// The errors that concern one channel or one user, and not the whole app.
 const UNREACHABLE_ERRORS: [&str; 9] = [
     "cannot_dm_bot",
@@ -167,13 +171,21 @@ impl SlackApp {
         arguments: &Value,
         message: &Message,
     ) -> Result<Option<MessageAddress>, SendError> {
-        let sent = self.call_once(method, arguments.clone(), message).await;
+        let mut sent = self.call_once(method, arguments.clone(), message).await;
+        if message.is_severe && sent.as_ref().is_err_and(|error| is_among(error, &[RESTRICTED])) {
+            sent =
+                self.call_once(method, arguments.clone(), &slack::without_mention(message)).await;
+        }
 
+        let is_reply = arguments["thread_ts"].is_string();
+        let has_earlier_message = is_reply || arguments["ts"].is_string();
         // The endpoint's own channel is worth waiting for, but not a user or a former channel.
         let is_elsewhere = arguments["channel"].as_str() != self.channel.as_deref();
         match sent {
             Ok(Posted { channel, ts }) => Ok(Some(MessageAddress { channel, id: ts })),
-            Err(error) if is_among(&error, &LOST_MESSAGE_ERRORS) => Ok(None),
+            // If the whole channel is restricted, the message without the thread fails too.
+            Err(ApiError::Rejected(code)) if is_reply && code.starts_with(RESTRICTED) => Ok(None),
+            Err(error) if has_earlier_message && is_among(&error, &LOST_MESSAGE_ERRORS) => Ok(None),
             Err(error) if is_elsewhere && is_among(&error, &UNREACHABLE_ERRORS) => Ok(None),
             Err(error) => Err(send_error(error)),
         }

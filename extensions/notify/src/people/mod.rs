@@ -20,8 +20,12 @@
 mod allowance;
 mod blocking;
 mod follow_ups;
+#[cfg(test)]
+mod model_tests;
 mod outdated;
 mod plan;
+#[cfg(test)]
+mod plan_tests;
 mod post;
 mod read;
 mod recipients;
@@ -30,4 +34,6 @@ mod sender;
 mod source;
 mod state;
 mod stop_queue;
+#[cfg(test)]
+mod test_util;
 mod texts;

@@ -50,9 +50,12 @@ impl Sender {
         }
         // An edit notifies nobody. A withdrawal is no news, because the person's agent did it.
         let is_news = row.needs_follow_up() && row.latest.stage != Stage::State(State::Withdrawn);
-        if row.recipient.is_some() && is_news {
+        if let Some(user) = row.recipient.as_deref().filter(|_| is_news) {
             let reply = message.subject_alone();
-            channel.post(Place::Thread(address), &reply, Backoff::default()).await?;
+            let posted = channel.post(Place::Thread(address), &reply, Backoff::default()).await?;
+            if posted.address.is_none() {
+                channel.post(Place::User(user), &reply, Backoff::default()).await?;
+            }
         }
         store.record_shown(lease, slice::from_ref(&row.latest)).await?;
         Ok(Outcome::Sent)

@@ -11,7 +11,8 @@ type Priority = fn(&State, Capabilities, Instant) -> Option<Step>;
 
 /// The first of these that has a step wins. Posts come first, and the loop waits for each. The last
 /// two run in the background, one at a time, so they never delay a post.
-const PRIORITIES: [Priority; 5] = [stop, separate_message, digest, follow_ups, edit_or_clear];
+const PRIORITIES: [Priority; 6] =
+    [stop, separate_message, digest, failed_message, follow_ups, edit_or_clear];
 
 pub(super) fn next(state: &State, channel: Capabilities, now: Instant) -> Step {
     let step = PRIORITIES.iter().find_map(|priority| priority(state, channel, now));
@@ -22,31 +23,18 @@ pub(super) fn next(state: &State, channel: Capabilities, now: Instant) -> Step {
 /// stop has overtaken goes before the next stop, so that many stops cannot starve the requests.
 fn stop(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
     let (source, namespaces) = state.stops.next()?;
-    let is_request_due =
-        separate_message(state, channel, now).is_some() || digest(state, channel, now).is_some();
+    let requests: [Priority; 3] = [separate_message, digest, failed_message];
+    let is_request_due = requests.iter().any(|priority| priority(state, channel, now).is_some());
     if state.posts.is_paused(now) || is_request_due && state.attempts_before_next_stop > 0 {
         return None;
     }
     Some(Step::Stop { source: source.clone(), namespaces, overtakes_request: is_request_due })
 }
 
-/// A request's own message, a reminder or a direct message. High severity goes first, then new
-/// requests before reminders, and then the oldest. Requesters of direct messages take turns.
+/// A request's own message, a reminder or a direct message.
 fn separate_message(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
-    if state.posts.is_paused(now) || now < state.batch_time()? {
-        return None;
-    }
-
-    let separate = state.unsent.iter().filter(|(_, one)| !is_for_digest(one, state, channel, now));
-    let (id, unsent) = separate.min_by_key(|(id, one)| {
-        let is_new_request = one.is_pending && !matches!(one.route, Some(Route::Reminder(_)));
-        (state.recipients.last_turn(&one.requested_by), !one.is_severe, !is_new_request, **id)
-    })?;
-
-    let route = unsent.route.clone()?;
-    let follow_ups =
-        if route == Route::Channel { due_follow_ups(state, channel) } else { Vec::new() };
-    Some(after_follow_ups(state, Step::Post { id: *id, route, follow_ups }))
+    let (id, unsent) = most_urgent(state, channel, now)?;
+    if state.posts.turn(id).is_some() { None } else { post(id, unsent, state, channel) }
 }
 
 /// One message for all requests that get none of their own.
@@ -63,6 +51,13 @@ fn digest(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
     Some(after_follow_ups(state, Step::Digest { ids, follow_ups: due_follow_ups(state, channel) }))
 }
 
+/// A separate message that has failed lets the others go first, in case the receiver refuses only
+/// this one. After any success, it has its usual priority again.
+fn failed_message(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
+    let (id, unsent) = most_urgent(state, channel, now)?;
+    if state.posts.turn(id).is_some() { post(id, unsent, state, channel) } else { None }
+}
+
 /// Follow-ups get a message of their own only if no request is unsent, because a request takes them
 /// along. They are rare, because requests need the chat's rate limit.
 fn follow_ups(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
@@ -75,23 +70,41 @@ fn follow_ups(state: &State, channel: Capabilities, now: Instant) -> Option<Step
 }
 
 /// These wait for the stops, so that people read why a request was cancelled before they see it.
-/// They also wait for a post that has failed: it may have arrived, and its retry must not come
-/// after its clearing.
+/// An edit that has failed lets the others go first.
 fn edit_or_clear(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
-    let is_retrying = state.posts.has_failed() && !state.unsent.is_empty();
-    if state.background.is_some()
-        || state.edits.is_paused(now)
-        || !state.stops.is_empty()
-        || is_retrying
-    {
+    if state.background.is_some() || state.edits.is_paused(now) || !state.stops.is_empty() {
         return None;
     }
 
     if channel.clears {
-        return if state.outdated.is_empty() { None } else { Some(Step::Clear) };
+        // A post that has failed may have arrived, and its retry must not come after its clearing.
+        let is_retrying = state.posts.has_failed() && !state.unsent.is_empty();
+        return if state.outdated.is_empty() || is_retrying { None } else { Some(Step::Clear) };
     }
-    let mut editable = state.outdated.iter().filter(|one| one.is_edited(channel));
-    editable.next().map(|one| Step::Edit(one.id))
+    let editable = state.outdated.iter().filter(|one| one.is_edited(channel));
+    editable.min_by_key(|one| state.edits.turn(one.id)).map(|one| Step::Edit(one.id))
+}
+
+/// The request for the next separate message, if one is due. Those that have failed take turns, and
+/// so do the requesters of direct messages. Then high severity goes first, then new requests before
+/// reminders, and then the oldest.
+fn most_urgent(state: &State, channel: Capabilities, now: Instant) -> Option<(Uuid, &Unsent)> {
+    if state.posts.is_paused(now) || now < state.batch_time()? {
+        return None;
+    }
+
+    let separate = state.unsent.iter().filter(|(_, one)| !is_for_digest(one, state, channel, now));
+    separate.map(|(id, one)| (*id, one)).min_by_key(|(id, one)| {
+        let turn = (state.posts.turn(*id), state.recipients.last_turn(&one.requested_by));
+        let is_new_request = one.is_pending && !matches!(one.route, Some(Route::Reminder(_)));
+        (turn, !one.is_severe, !is_new_request, *id)
+    })
+}
+
+fn post(id: Uuid, unsent: &Unsent, state: &State, channel: Capabilities) -> Option<Step> {
+    let route = unsent.route.clone()?;
+    let follow_ups = due_follow_ups(state, channel);
+    Some(after_follow_ups(state, Step::Post { id, route, follow_ups }))
 }
 
 /// A full digest must go at once, because no more events are read until then.

@@ -144,7 +144,7 @@ impl Sender {
     async fn remind(&self, draft: &Draft, parent: &MessageAddress, backoff: Backoff) -> Attempt {
         let message = Message::reminder(&draft.text);
         let reply = self.channel.post(Place::Broadcast(parent), &message, backoff).await?;
-        // The request's message was deleted, or is in the endpoint's former channel.
+        // The request's message is deleted, locked, or in the endpoint's former channel.
         if reply.address.is_none() {
             self.channel.post(Place::Channel, &message, backoff).await?;
         }

@@ -164,24 +164,38 @@ pub(super) enum Outcome {
     },
 }
 
-/// When to try again. `None` unless the last attempt has failed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Retry(Option<Instant>);
+/// The failures since the last success.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Retry {
+    time: Option<Instant>,
+    /// The requests whose own messages have failed. The latest failure is last.
+    failed: Vec<Uuid>,
+}
 
 impl Retry {
-    pub(super) fn has_failed(self) -> bool {
-        self.0.is_some()
+    pub(super) fn has_failed(&self) -> bool {
+        self.time.is_some()
     }
 
-    pub(super) fn is_paused(self, now: Instant) -> bool {
-        self.0.is_some_and(|time| now < time)
+    pub(super) fn is_paused(&self, now: Instant) -> bool {
+        self.time.is_some_and(|time| now < time)
     }
 
-    fn record(&mut self, outcome: Outcome) {
+    /// A request's place among those that have failed. `None`, which sorts first, if it has not.
+    pub(super) fn turn(&self, id: Uuid) -> Option<usize> {
+        self.failed.iter().position(|failed| *failed == id)
+    }
+
+    /// `id` is set if the message is about a single request.
+    fn record(&mut self, id: Option<Uuid>, outcome: Outcome) {
         match outcome {
-            Outcome::Sent => self.0 = None,
+            Outcome::Sent => *self = Self::default(),
             Outcome::NotSent => {}
-            Outcome::Failed { retry_time } => self.0 = Some(retry_time),
+            Outcome::Failed { retry_time } => {
+                self.time = Some(retry_time);
+                self.failed.retain(|failed| Some(*failed) != id);
+                self.failed.extend(id);
+            }
         }
     }
 }
@@ -226,13 +240,17 @@ impl State {
     pub(super) fn follow_up_time(&self) -> Option<Instant> {
         let gathered = self.follow_ups_since? + self.delays.batch_window / 4;
         let interval_end = self.last_follow_ups.map(|last| last + self.delays.message_interval);
-        Some(gathered).max(interval_end).max(self.follow_ups.0)
+        Some(gathered).max(interval_end).max(self.follow_ups.time)
     }
 
     /// The next time at which something becomes due.
     pub(super) fn next_deadline(&self, now: Instant) -> Option<Instant> {
         let due = [self.batch_time(), self.digest_time(), self.follow_up_time()];
-        due.into_iter().chain([self.posts.0, self.edits.0]).flatten().filter(|at| *at > now).min()
+        due.into_iter()
+            .chain([self.posts.time, self.edits.time])
+            .flatten()
+            .filter(|at| *at > now)
+            .min()
     }
 
     /// Whether no more events are read until a digest is sent.
@@ -359,7 +377,7 @@ impl State {
         let has_failed = matches!(outcome, Outcome::Failed { .. });
         match step {
             Step::Stop { namespaces, overtakes_request, .. } => {
-                self.posts.record(outcome);
+                self.posts.record(None, outcome);
                 if !has_failed {
                     self.stops.remove_sent(namespaces);
                     self.attempts_before_next_stop =
@@ -377,6 +395,7 @@ impl State {
                     }
                     _ => {}
                 }
+                self.posts.record(Some(*id), outcome);
                 self.record_requests(&[*id], outcome);
             }
             Step::Digest { ids, .. } => {
@@ -387,25 +406,29 @@ impl State {
                     self.undecided = pending.copied().collect();
                     self.last_digest = Some(now);
                 }
+                self.posts.record(None, outcome);
                 self.record_requests(ids, outcome);
             }
             Step::FollowUps(_) => {
                 self.background = None;
-                self.follow_ups.record(outcome);
+                self.follow_ups.record(None, outcome);
                 if outcome == Outcome::Sent {
                     self.last_follow_ups = Some(now);
                 }
             }
-            Step::Edit(_) | Step::Clear => {
+            Step::Edit(id) => {
                 self.background = None;
-                self.edits.record(outcome);
+                self.edits.record(Some(*id), outcome);
+            }
+            Step::Clear => {
+                self.background = None;
+                self.edits.record(None, outcome);
             }
             Step::AbandonFollowUps | Step::WaitUntil(_) => {}
         }
     }
 
     fn record_requests(&mut self, ids: &[Uuid], outcome: Outcome) {
-        self.posts.record(outcome);
         if let Outcome::Failed { .. } = outcome {
             self.attempts_before_next_stop = self.attempts_before_next_stop.saturating_sub(1);
             return;

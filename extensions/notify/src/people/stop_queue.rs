@@ -90,25 +90,9 @@ mod tests {
     use std::iter;
 
     use approval_service::extension::deliveries::Position;
-    use uuid::Uuid;
 
     use super::*;
-
-    fn stop() -> StopEvent {
-        StopEvent {
-            stop_id: Uuid::new_v4(),
-            workspace_id: WorkspaceId::wildcard(),
-            requester: None,
-            aliases: Vec::new(),
-            is_merged: false,
-            reason: Text::parse("a restore").unwrap(),
-            resumes: false,
-            actor: Principal::parse("database:owner").unwrap(),
-            actor_alias: None,
-            passkeys: Vec::new(),
-            time: Timestamp::UNIX_EPOCH,
-        }
-    }
+    use crate::people::test_util::stop;
 
     /// Queues events of numbered tenants. Returns the first tenant and the size of each message.
     fn messages(events: impl IntoIterator<Item = (usize, StopEvent)>) -> Vec<(usize, usize)> {

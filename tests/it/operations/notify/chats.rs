@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use approval_display::short_id;
+use axum::http::{StatusCode, header};
 use serde_json::json;
 
 use super::Receiver;
@@ -127,6 +128,18 @@ async fn hanging_follow_up_does_not_delay_a_request() {
     // The follow-up would time out after 15 s.
     assert!(request.time - follow_up.time < Duration::from_secs(14));
     assert!(request.json()["text"].to_string().contains("Approval requested: Delete workspace w2"));
+}
+
+#[tokio::test]
+async fn severe_request_is_sent_without_the_mention_if_that_is_refused() {
+    let mut chat = Chat::new().await;
+    chat.receiver.answers_once(StatusCode::FORBIDDEN, (header::SERVER, "slack"));
+
+    chat.backend.require("prod", "drop_database").await;
+
+    assert!(chat.next_text().await.starts_with("<!channel>"));
+    let text = chat.next_text().await;
+    assert!(text.starts_with("`Approval requested (high severity): Drop database"), "{text}");
 }
 
 #[tokio::test]

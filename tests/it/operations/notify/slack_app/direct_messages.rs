@@ -85,6 +85,19 @@ async fn reply_is_repeated_after_a_kill_during_its_post() {
 }
 
 #[tokio::test]
+async fn reply_is_sent_without_its_thread_if_slack_refuses_that() {
+    let (team, slack) = start().await;
+    let id = ask_for(&team.backend, "sam@example.com", "w1").await;
+    team.until_settled().await;
+    slack.fail_once(POST, Fault::Error("restricted_action_non_threadable_channel"));
+
+    team.alice.deny(&id).await;
+
+    assert_eq!(headings(&team, &slack, SAM).await, [DENIED, DENIED]);
+    assert_eq!(slack.messages(SAM)[1].thread_ts, None);
+}
+
+#[tokio::test]
 async fn reminder_sends_no_second_direct_message() {
     let (team, slack) = start().await;
     ask_for(&team.backend, "sam@example.com", "w1").await;

@@ -145,6 +145,51 @@ async fn other_errors_are_an_outage_that_neither_loses_nor_shortens_a_message() 
 }
 
 #[tokio::test]
+async fn reminder_is_sent_without_its_thread_if_that_is_locked() {
+    let (team, slack) = start(NO_INTERVAL).await;
+    let id = team.announce("w1").await;
+    slack.fail_once(POST, Fault::Error("restricted_action_thread_locked"));
+
+    team.database.set_clock_offset("61 minutes").await;
+    until_calls(&slack, POST, 3).await;
+    team.alice.deny(&id).await;
+
+    assert_eq!(headings(&team, &slack, CHANNEL).await, [DENIED, "Reminder: Delete workspace w1"]);
+    assert_eq!(slack.messages(CHANNEL)[1].thread_ts, None);
+}
+
+#[tokio::test]
+async fn severe_request_loses_its_mention_only_if_that_alone_is_refused() {
+    let heading = "Approval needed (high severity): Drop database in prod";
+    let with_mention = format!("<!channel> :rotating_light: {heading}");
+    // If the message without the mention fails too, the whole channel has an outage.
+    for (refusals, expected) in [(1, heading), (2, with_mention.as_str())] {
+        let (team, slack) = start(NO_INTERVAL).await;
+        for _ in 0..refusals {
+            slack.fail_once(POST, Fault::Error("restricted_action"));
+        }
+
+        team.backend.require_pending_id("prod", "drop_database").await;
+
+        assert_eq!(headings(&team, &slack, CHANNEL).await, [expected]);
+    }
+}
+
+#[tokio::test]
+async fn message_that_keeps_failing_holds_up_no_edit() {
+    let (team, slack) = start(NO_INTERVAL).await;
+    let id = team.announce("w1").await;
+    slack.fail(POST, Fault::Error("unheard_of"));
+    team.backend.require_pending_id("w2", "delete_workspace").await;
+    until_calls(&slack, POST, 2).await;
+
+    team.alice.deny(&id).await;
+
+    until_calls(&slack, UPDATE, 1).await;
+    assert!(slack.messages(CHANNEL)[0].text.contains(DENIED));
+}
+
+#[tokio::test]
 async fn rate_limit_delays_the_next_attempt_as_slack_asks() {
     let (team, slack) = start(NO_INTERVAL).await;
     slack.fail_once(POST, Fault::RateLimit(1));
