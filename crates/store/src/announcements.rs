@@ -125,6 +125,12 @@ SET shown_revision = n.revision, shown_stage = n.stage
 FROM unnest($2::text[], $3::uuid[], $4::bigint[], $5::text[]) AS n (namespace, id, revision, stage)
 WHERE a.endpoint = $1 AND a.namespace = n.namespace AND a.approval_id = n.id";
 
+const OUTDATE_PENDING: &str = "\
+UPDATE /* outdate_pending_messages() */ approval_authority.announcements AS a
+SET shown_revision = 0
+WHERE a.endpoint = $1 AND a.stage = 'PENDING' AND a.message_id IS NOT NULL
+    AND a.recipient IS NULL AND a.shown_revision = a.revision";
+
 const FORGET_MESSAGE: &str = "\
 UPDATE /* forget_message() */ approval_authority.announcements AS a
 SET channel = NULL, message_id = NULL
@@ -331,6 +337,12 @@ impl Deliveries {
             &column(shown, |one| one.stage.as_str()),
         ];
         self.write_announcements(lease, false, RECORD_SHOWN, &parameters).await.map(drop)
+    }
+
+    /// Marks the channel's own messages about pending requests as outdated, so that they are edited
+    /// without a new event.
+    pub async fn outdate_pending_messages(&self, lease: &EndpointLease) -> Result<(), StoreError> {
+        self.write_announcements(lease, true, OUTDATE_PENDING, &[&lease.endpoint]).await.map(drop)
     }
 
     /// Records that a request's Slack message cannot be updated, so that it gets follow-ups.

@@ -190,7 +190,7 @@ impl Notifier {
 
         let outdated = [FIRST, SECOND].into_iter().filter_map(|request| {
             let row = rows[request].filter(|row| row.is_outdated)?;
-            Some(OutdatedMessage { id: id(request), is_own: row.is_own })
+            Some(OutdatedMessage { id: id(request), is_own: row.is_own, is_pending: false })
         });
         state.set_outdated(outdated.collect(), self.channel, *now);
 

@@ -70,7 +70,8 @@ fn follow_ups(state: &State, channel: Capabilities, now: Instant) -> Option<Step
 }
 
 /// These wait for the stops, so that people read why a request was cancelled before they see it.
-/// An edit that has failed lets the others go first.
+/// An edit that has failed lets the others go first, and so does one about a pending request,
+/// because a reload outdates all of those.
 fn edit_or_clear(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
     if state.background.is_some() || state.edits.is_paused(now) || !state.stops.is_empty() {
         return None;
@@ -82,7 +83,9 @@ fn edit_or_clear(state: &State, channel: Capabilities, now: Instant) -> Option<S
         return if state.outdated.is_empty() || is_retrying { None } else { Some(Step::Clear) };
     }
     let editable = state.outdated.iter().filter(|one| one.is_edited(channel));
-    editable.min_by_key(|one| state.edits.turn(one.id)).map(|one| Step::Edit(one.id))
+    editable
+        .min_by_key(|one| (state.edits.turn(one.id), one.is_pending))
+        .map(|one| Step::Edit(one.id))
 }
 
 /// The request for the next separate message, if one is due. Those that have failed take turns, and

@@ -33,7 +33,7 @@ impl Scene {
     }
 
     fn outdate(&mut self, number: u128, is_own: bool) {
-        let message = OutdatedMessage { id: Uuid::from_u128(number), is_own };
+        let message = OutdatedMessage { id: Uuid::from_u128(number), is_own, is_pending: false };
         let outdated = [&self.state.outdated[..], &[message]].concat();
         self.state.set_outdated(outdated, self.channel, self.now);
     }
@@ -110,6 +110,16 @@ fn follow_ups_go_before_edits() {
     scene.now += SECOND;
 
     assert_eq!(scene.accept(3), ["follow up 2", "edit 1", "nothing"]);
+}
+
+#[test]
+fn messages_about_pending_requests_are_edited_last() {
+    let mut scene = Scene::new(APP);
+    scene.outdate(1, true);
+    scene.outdate(2, true);
+    scene.state.outdated[0].is_pending = true;
+
+    assert_eq!(scene.accept(2), ["edit 2", "edit 1"]);
 }
 
 #[test]

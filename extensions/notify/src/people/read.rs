@@ -1,6 +1,9 @@
 //! Reads the logs' new events and the outdated messages into the planner's state.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    sync::Arc,
+};
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -9,6 +12,7 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_policy::Policy;
 use approval_service::extension::{
     StoreError,
     deliveries::{EndpointLease, LoggedEvent, Outdated, Position, Shown},
@@ -52,6 +56,8 @@ pub(super) struct Reader<'a> {
     outdated: Vec<Outdated>,
     /// When to read the outdated messages again. `None`: at once.
     next_sweep: Option<Instant>,
+    /// The policy that the messages about pending requests show. `None` if that is unknown.
+    shown_policy: Option<Arc<Policy>>,
 }
 
 /// What a message will say about an unsent request.
@@ -92,6 +98,7 @@ impl<'a> Reader<'a> {
             changed: HashSet::new(),
             outdated: Vec::new(),
             next_sweep: None,
+            shown_policy: None,
         })
     }
 
@@ -99,6 +106,7 @@ impl<'a> Reader<'a> {
     pub(super) async fn read(&mut self, state: &mut State) -> Result<Instant, Error> {
         self.read_logs(state).await?;
         if self.channel.tracks_messages() {
+            self.notice_reload(state).await?;
             self.read_table(state).await?;
         }
 
@@ -325,6 +333,24 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// The policy decides whether a message says that its request cannot be approved. A reload has
+    /// no event, and the previous holder of the lease may have had another policy.
+    async fn notice_reload(&mut self, state: &State) -> Result<(), Error> {
+        let policy = self.worker.policy.get();
+        let is_current =
+            self.shown_policy.as_ref().is_some_and(|shown| Arc::ptr_eq(shown, &policy));
+        // An edit that is on its way would mark its message as current again.
+        if is_current || !(self.channel.is_chat && self.channel.edits) || state.background.is_some()
+        {
+            return Ok(());
+        }
+
+        self.worker.store.outdate_pending_messages(self.lease).await?;
+        self.shown_policy = Some(policy);
+        self.table_has_changed();
+        Ok(())
+    }
+
     /// The rows advance before the cursors move, so that a crash cannot lose an outdated message.
     async fn read_table(&mut self, state: &mut State) -> Result<(), Error> {
         let changed: Vec<ApprovalKey> = self.changed.drain().collect();
@@ -342,10 +368,11 @@ impl<'a> Reader<'a> {
         });
         self.next_sweep = Some(Instant::now() + polls * self.worker.delays.poll_interval);
 
-        let messages = self
-            .outdated
-            .iter()
-            .map(|row| OutdatedMessage { id: row.latest.key.1, is_own: row.message.is_some() });
+        let messages = self.outdated.iter().map(|row| OutdatedMessage {
+            id: row.latest.key.1,
+            is_own: row.message.is_some(),
+            is_pending: row.latest.stage == Stage::PENDING,
+        });
         state.set_outdated(messages.collect(), self.channel, Instant::now());
         Ok(())
     }

@@ -104,6 +104,7 @@ pub(super) struct OutdatedMessage {
     pub(super) id: Uuid,
     /// Whether it has a message of its own, which can be edited.
     pub(super) is_own: bool,
+    pub(super) is_pending: bool,
 }
 
 impl OutdatedMessage {

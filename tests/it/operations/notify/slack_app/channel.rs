@@ -2,14 +2,18 @@
 
 use approval_client::proto::{ApprovalState, OperationResult};
 use futures_util::future::join_all;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{POST, UPDATE, channel_config, direct_config, headings, start};
 use crate::{
     announcements::Announcer,
+    database::Database,
     harness::{request, request_with},
-    notify::SHORT_DELAYS,
+    notify::{SHORT_DELAYS, until_followed},
+    poll::eventually,
     requests::{for_person, with_reason},
+    server::ServerBuilder,
     slack::{CHANNEL, Slack, check_with_sdk},
     snapshot::assert_snapshot,
 };
@@ -103,6 +107,58 @@ async fn reminder_is_a_broadcast_reply_that_a_replay_does_not_repeat() {
     let [request, reminder] = &slack.messages(CHANNEL)[..] else { unreachable!() };
     assert_eq!(reminder.thread_ts.as_ref(), Some(&request.ts));
     assert!(reminder.is_broadcast);
+}
+
+/// A `launch` needs two of the approvers.
+fn launch_policy(approvers: &str) -> String {
+    format!(
+        "[actions.launch]
+        approvals_required = 2
+        [[bindings]]
+        role = 'requester'
+        principals = ['tokens:backend']
+        workspaces = ['*']
+        [[bindings]]
+        role = 'approver'
+        principals = [{approvers}]
+        workspaces = ['*']
+        actions = ['*']\n"
+    )
+}
+
+async fn until_heading(slack: &Slack, heading: &str) {
+    eventually(heading, async || match &slack.messages(CHANNEL)[..] {
+        [message] => message.text.starts_with(&format!("`{heading}: Launch in w1`")),
+        _ => false,
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn message_says_whether_a_reload_or_a_restart_has_unblocked_its_request() {
+    let database = Database::new().await;
+    let slack = Slack::start();
+    // Alice cannot approve a request that is made for her.
+    let blocking = launch_policy("'tokens:alice', 'tokens:bob'");
+    let builder =
+        || ServerBuilder::new(&database.url).policy(&blocking).config(&channel_config(&slack));
+    let server = builder().spawn().await;
+    until_followed(&database, "payments").await;
+    server
+        .caller("backend")
+        .await
+        .require_pending(for_person("alice", request("w1", "launch")))
+        .await;
+    until_heading(&slack, "Cannot be approved").await;
+
+    server.write("policy.toml", &launch_policy("'tokens:alice', 'tokens:bob', 'tokens:admin'"));
+    server.signal(Signal::SIGHUP);
+    until_heading(&slack, "Approval needed").await;
+
+    server.stop().await;
+    let _restarted = builder().spawn().await;
+    until_heading(&slack, "Cannot be approved").await;
 }
 
 /// Makes 200 requests while nobody notifies. The last one has high severity.

@@ -214,6 +214,7 @@ async fn announcements(store: &Store, id: uuid::Uuid) {
 
     let outdated = deliveries.outdated_announcements(&lease, None).await.unwrap();
     deliveries.record_shown(&lease, &[outdated[0].settled()]).await.unwrap();
+    deliveries.outdate_pending_messages(&lease).await.unwrap();
     deliveries.forget_message(&lease, &keys[0]).await.unwrap();
     store.delete_old_announcements().await.unwrap();
 }
