@@ -219,12 +219,9 @@ impl Notifier {
                 world.state.background = Some(Background::FollowUps);
                 world.background = Some(step);
             }
-            Step::Edit(_) | Step::Clear => {
+            Step::Edit(_) | Step::Clear(_) => {
                 world.state.background = Some(Background::EditOrClear);
-                // A clearing is about the rows that are outdated now.
-                let ids = world.state.outdated.iter().map(|one| one.id).collect();
-                world.background =
-                    Some(if step == Step::Clear { Step::FollowUps(ids) } else { step });
+                world.background = Some(step);
             }
             Step::AbandonFollowUps => {
                 let abandoned = world.background.take().unwrap();
@@ -259,7 +256,9 @@ impl Notifier {
             Step::Digest { ids, follow_ups } => {
                 (ids.iter().map(number).collect(), follow_ups.iter().map(number).collect())
             }
-            Step::FollowUps(ids) => (Vec::new(), ids.iter().map(number).collect()),
+            Step::FollowUps(ids) | Step::Clear(ids) => {
+                (Vec::new(), ids.iter().map(number).collect())
+            }
             Step::Edit(id) => (Vec::new(), vec![number(id)]),
             _ => Default::default(),
         };
@@ -289,8 +288,7 @@ impl Notifier {
             }
             Fate::Crashed => return world.crash(),
         };
-        let is_clearing = self.channel.clears && matches!(step, Step::FollowUps(_));
-        world.state.record(if is_clearing { &Step::Clear } else { step }, outcome, world.now);
+        world.state.record(step, outcome, world.now);
     }
 
     fn correct(&self, world: &mut World, requests: &[usize], step: &Step, fate: Fate) {

@@ -80,7 +80,8 @@ fn edit_or_clear(state: &State, channel: Capabilities, now: Instant) -> Option<S
     if channel.clears {
         // A post that has failed may have arrived, and its retry must not come after its clearing.
         let is_retrying = state.posts.has_failed() && !state.unsent.is_empty();
-        return if state.outdated.is_empty() || is_retrying { None } else { Some(Step::Clear) };
+        let ids: Vec<Uuid> = state.outdated.iter().map(|one| one.id).collect();
+        return if ids.is_empty() || is_retrying { None } else { Some(Step::Clear(ids)) };
     }
     let editable = state.outdated.iter().filter(|one| one.is_edited(channel));
     editable

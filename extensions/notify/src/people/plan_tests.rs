@@ -53,7 +53,7 @@ impl Scene {
             Step::Digest { ids, follow_ups } => ("digest", ids.clone(), follow_ups.clone()),
             Step::FollowUps(ids) => ("follow up", ids.clone(), ids.clone()),
             Step::Edit(id) => ("edit", vec![*id], vec![*id]),
-            Step::Clear => ("clear", vec![], self.state.outdated.iter().map(|it| it.id).collect()),
+            Step::Clear(ids) => ("clear", vec![], ids.clone()),
         };
 
         let mut outcome = Outcome::Failed { retry_time: self.now + SECOND };

@@ -159,9 +159,8 @@ impl Run<'_> {
                 let task = sender.edit(row, abandoned.clone());
                 return self.spawn(step, Background::EditOrClear, abandoned, task);
             }
-            Step::Clear => {
-                let ids: Vec<Uuid> = self.state.outdated.iter().map(|one| one.id).collect();
-                let task = sender.clear(self.reader.outdated(&ids), abandoned.clone());
+            Step::Clear(ids) => {
+                let task = sender.clear(self.reader.outdated(ids), abandoned.clone());
                 return self.spawn(step, Background::EditOrClear, abandoned, task);
             }
             Step::AbandonFollowUps => {
@@ -210,7 +209,7 @@ impl Run<'_> {
         let worker = &self.sender.worker;
         let backoff = self.backoffs.of(step);
         // Clearing is a courtesy, so it counts neither as a delivery nor as an outage.
-        let is_counted = *step != Step::Clear;
+        let is_counted = !matches!(step, Step::Clear(_));
 
         let outcome = match attempt {
             Ok(outcome) => {
@@ -246,7 +245,7 @@ impl Backoffs {
     fn of(&mut self, step: &Step) -> &mut Backoff {
         match step {
             Step::FollowUps(_) => &mut self.follow_ups,
-            Step::Edit(_) | Step::Clear => &mut self.edits,
+            Step::Edit(_) | Step::Clear(_) => &mut self.edits,
             _ => &mut self.posts,
         }
     }

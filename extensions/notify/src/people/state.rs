@@ -142,8 +142,8 @@ pub(super) enum Step {
     /// Stops waiting for the chat to accept the follow-ups. They stay due.
     AbandonFollowUps,
     Edit(Uuid),
-    /// Clears the notifications that have no pending request left.
-    Clear,
+    /// Clears these requests' notifications, except those that have a pending request left.
+    Clear(Vec<Uuid>),
     /// Nothing is due before this time, unless there are new events.
     WaitUntil(Option<Instant>),
 }
@@ -421,7 +421,7 @@ impl State {
                 self.background = None;
                 self.edits.record(Some(*id), outcome);
             }
-            Step::Clear => {
+            Step::Clear(_) => {
                 self.background = None;
                 self.edits.record(None, outcome);
             }
