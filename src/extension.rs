@@ -9,12 +9,12 @@
 //! Before you add a name here, check what its constructors and methods allow.
 
 pub use approval_engine::{
-    auth::http_client,
     background::stops::{StopSubject, StoppedCall, StopsByNamespace},
     feed::cursor::Cursor,
     retry::log_retry,
 };
 pub use approval_limits as limits;
+pub use approval_runtime::http_client;
 pub use approval_store::{
     StoreError,
     approvals::listing::{BudgetUses, Page},

@@ -1,5 +1,6 @@
 //! The public address of the inbox, and the checks of configured URLs.
 
+pub use approval_runtime::http_client::{is_loopback, is_secure_url};
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -49,18 +50,6 @@ impl TryFrom<String> for PublicUrl {
         }
         Ok(Self(url))
     }
-}
-
-/// Whether traffic to a URL is safe from eavesdropping and tampering on the network.
-pub fn is_secure_url(url: &Url) -> bool {
-    url.scheme() == "https" || url.scheme() == "http" && is_loopback(url)
-}
-
-/// Whether a URL is on this machine.
-pub fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    let address = host.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
-    address.map_or(host == "localhost", |address| address.is_loopback())
 }
 
 #[cfg(test)]

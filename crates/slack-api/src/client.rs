@@ -4,7 +4,7 @@ use std::{fmt, path::Path, time::Duration};
 
 use anyhow::{Context, anyhow, ensure};
 use approval_api::text_file;
-use approval_service::{extension::http_client, urls::is_secure_url};
+use approval_runtime::http_client::{self, is_secure_url};
 use reqwest::{
     Client, StatusCode, Url,
     header::{self, HeaderValue},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_engine::auth::http_client;
+use approval_runtime::http_client;
 use reqwest::{StatusCode, Url};
 
 use crate::config::Config;

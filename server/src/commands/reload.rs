@@ -12,10 +12,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_engine::auth::http_client;
 use approval_notify::EndpointGroup;
 use approval_policy::Policy;
 use approval_routes::backend::Mode;
+use approval_runtime::http_client;
 use approval_runtime::http_server::LocalClient;
 use axum::{
     Router,

@@ -26,7 +26,6 @@ mod caller;
 pub mod commit_permissions;
 mod current_policy;
 mod fresh_login;
-pub mod http_client;
 pub mod jwks;
 pub mod jwt;
 pub mod mtls;

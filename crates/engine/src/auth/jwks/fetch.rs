@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
+use approval_runtime::{http_client, restart::restart_on_panic, telemetry::outage::Outage};
 use reqwest::{Client, StatusCode, Url, header};
 use tokio::{
     sync::{Mutex, mpsc, oneshot, watch},
@@ -12,7 +12,6 @@ use tokio::{
 };
 
 use super::KeySet;
-use crate::auth::http_client;
 
 const MAX_JWKS_BYTES: usize = 256 * 1024;
 

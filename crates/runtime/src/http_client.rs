@@ -30,3 +30,15 @@ pub fn new(url: &Url) -> reqwest::Result<Client> {
     }
     .build()
 }
+
+/// Whether traffic to a URL is safe from eavesdropping and tampering on the network.
+pub fn is_secure_url(url: &Url) -> bool {
+    url.scheme() == "https" || url.scheme() == "http" && is_loopback(url)
+}
+
+/// Whether a URL is on this machine.
+pub fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    let address = host.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
+    address.map_or(host == "localhost", |address| address.is_loopback())
+}
