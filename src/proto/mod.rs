@@ -26,6 +26,7 @@ pub use self::services::http_check_service_server;
 // Private, so that an extension cannot call a gRPC handler with the caller of another call.
 pub(crate) use self::services::*;
 
+pub mod chat;
 pub mod convert;
 pub mod fields;
 pub mod grpc_status;

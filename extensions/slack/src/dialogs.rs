@@ -183,7 +183,7 @@ impl Dialogs {
                     Ok(_) if current.shown == *shown => {}
                     // The second press of a double click.
                     Err(_) if current.is_approved_by(caller.principal().as_str()) => {
-                        return Ok(current.approval);
+                        return Ok(Approval::clone(&current.approval));
                     }
                     _ if current.shown.last_run_id != shown.last_run_id
                         && !current.shown.last_run_id.is_empty() =>

@@ -2,13 +2,13 @@
 
 use approval_api::{
     escape::{exact, prose},
-    proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility, NoticeKind},
+    proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility},
 };
 use approval_core::approval::ApprovalView;
 use approval_display::{self as display, StatusLine, capitalised};
 use approval_layout::routine::{self, MAX_CHARS, NotRoutine};
 use approval_service::{
-    proto::{convert, policy::presentation},
+    proto::{chat::ChatApproval, convert, policy::presentation},
     rpc::reader::Reader,
 };
 
@@ -16,14 +16,11 @@ use crate::modal::{Link, Modal, Shown};
 
 /// All strings are escaped, except those in `approval`.
 pub(crate) struct Review {
-    /// Without its context.
-    pub(crate) approval: Approval,
+    pub(crate) approval: ChatApproval,
     /// What a dialog for this person shows now.
     pub(crate) shown: Shown,
     /// The parameters if the person may approve here, or else the sentences that say why not.
     pub(crate) parameters: Result<Parameters, String>,
-    /// The title as in the channel, without commands and queries.
-    channel_title: String,
     effect: String,
     facts: Vec<(&'static str, String)>,
     /// The requester's reasons and the approvers' comments, with their labels.
@@ -52,6 +49,7 @@ impl Review {
             // The server records the expiry slightly later.
             approval.set_state(ApprovalState::Expired);
         }
+        let approval = ChatApproval::new(approval, &description);
         let view = approval.reader_view.clone().unwrap_or_default();
         let facts = facts(&approval, &reader.breadcrumbs(request));
         let quotations = quotations(&approval);
@@ -73,7 +71,6 @@ impl Review {
                 has_approve: parameters.is_ok(),
             },
             parameters,
-            channel_title: description.message_title(reader.workspace_name(request)),
             effect: prose(&rule.description),
             facts,
             quotations,
@@ -128,7 +125,7 @@ impl Review {
         let facts: Vec<_> =
             self.facts.iter().map(|(label, value)| (*label, shortened(value))).collect();
         let modal = Modal::default()
-            .heading(&self.channel_title)
+            .heading(&self.approval.title)
             .paragraph(why)
             .link(link)
             .facts(&facts)
@@ -167,12 +164,7 @@ fn parameters(
 
 fn facts(approval: &Approval, breadcrumbs: &[String]) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
-    // The notice about a command quotes it, and it can contain a secret.
-    for rule in approval.display_hints.iter().flat_map(|hints| &hints.shell_warnings) {
-        facts.push(("Warning", exact(&rule.message)));
-    }
-    for notice in approval.notices().iter().filter(|one| one.kind() != NoticeKind::DangerousCommand)
-    {
+    for notice in approval.notices() {
         facts.push((if notice.warning { "Warning" } else { "Note" }, notice.message.clone()));
     }
 

@@ -129,7 +129,7 @@ fn shell_warnings(approval: &Approval) -> &[ShellWarning] {
 
 /// The warning about a shell command. It has no label, because nearly every command that is held
 /// matches a rule.
-fn dangerous_command(found: &ShellWarning) -> Notice {
+pub fn dangerous_command(found: &ShellWarning) -> Notice {
     let others = match found.match_count {
         ..=1 => String::new(),
         count => format!(", and {} more", count - 1),

@@ -139,7 +139,7 @@ impl Message {
             _ => subject,
         };
 
-        let groups = groups::group(requests, |request| &request.approval).into_iter();
+        let groups = groups::group(requests, |request| &*request.approval).into_iter();
         let requests = groups.flat_map(|group| RequestText::of_group(group, public_url)).collect();
         Self {
             subject,

@@ -16,6 +16,7 @@ use approval_display::{
 use approval_policy::{Policy, title::workspace_label};
 use approval_service::{
     proto::{
+        chat::ChatApproval,
         convert,
         links::{group_page, page_of},
         notices::{Background, add_notices},
@@ -48,8 +49,7 @@ pub(crate) struct RequestText {
     details: LabeledFields,
     /// Whether the request has high severity and is still undecided.
     pub(crate) is_severe: bool,
-    /// The approval, without its context.
-    pub(super) approval: Approval,
+    pub(super) approval: ChatApproval,
     /// A summary of the context, for finding the outliers in a group. `None` if it is not pending,
     /// or the digest had no room.
     parameters: Option<Arc<Summary>>,
@@ -71,24 +71,18 @@ pub(super) enum Priority {
 }
 
 /// An approval as a message may show it.
-fn summary(
+pub(super) fn summary(
     approval: &approval::Approval,
     annotations: &Annotations,
     background: &Background<'_>,
     workspace_name: &str,
     policy: &Policy,
-) -> Approval {
+) -> ChatApproval {
     let description = policy.describe(&approval.request.operation);
     let mut summary = convert::described(approval, annotations, policy, &description);
-    summary.title = description.message_title(workspace_name);
     summary.reader_view.get_or_insert_default().workspace_display_name = workspace_name.to_owned();
-    // A command can contain a secret that the hook did not recognise.
-    let shown = summary.display_hints.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
-    for (shown, warning) in shown.zip(description.shell_warnings()) {
-        shown.command.clone_from(&warning.words);
-    }
     add_notices(&mut summary, approval, background, policy);
-    summary
+    ChatApproval::new(summary, &description)
 }
 
 /// A line for each of the approval's warnings and notes.
@@ -109,7 +103,7 @@ fn take_shared_notices(requests: &mut [RequestText]) -> LabeledFields {
         }
     }
 
-    let shared = notices::shared(requests.iter().map(|request| &request.approval));
+    let shared = notices::shared(requests.iter().map(|request| &*request.approval));
     let mut lines = Vec::new();
     for one in shared.iter().take(MAX_SHARED_NOTICES) {
         let (label, message) = notice_line(one.notice);
@@ -295,7 +289,7 @@ impl RequestText {
         let (common_notices, other_details) = common.split_at(notice_count);
         details.extend([common_notices, shared_notices.as_slice(), other_details].concat());
         if public_url.is_none() {
-            let Approval { namespace, action, .. } = &first.approval;
+            let Approval { namespace, action, .. } = &*first.approval;
             // A name with a dot could be defanged, and the command would then fail.
             let filter =
                 if action.contains('.') { String::new() } else { format!(" --action {action}") };
@@ -378,7 +372,7 @@ fn group_titles(requests: &[RequestText]) -> LabeledFields {
     let mut too_large = Vec::new();
     for RequestText { approval, parameters, .. } in requests {
         match parameters.as_deref() {
-            Some(parameters) => compared.push((approval, parameters)),
+            Some(parameters) => compared.push((&**approval, parameters)),
             None => too_large.push(escape(&approval.title)),
         }
     }

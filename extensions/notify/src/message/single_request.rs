@@ -4,12 +4,16 @@ use approval_core::approval::{Annotations, Event, State};
 use approval_display as display;
 use approval_policy::Policy;
 use approval_service::{
-    proto::{convert, links::page_of},
+    proto::{links::page_of, notices::Background},
     urls::PublicUrl,
 };
 use approval_slack_api::ReviewTarget;
 
-use super::{Message, RequestText, escape::escape, request_text::current_state};
+use super::{
+    Message, RequestText,
+    escape::escape,
+    request_text::{current_state, summary},
+};
 
 impl Message {
     /// A request's own message in a channel. It is edited, so it may claim a state.
@@ -47,8 +51,7 @@ impl Message {
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let request = &event.approval.request;
-        let description = policy.describe(&request.operation);
-        let approval = convert::described(&event.approval, annotations, policy, &description);
+        let approval = summary(&event.approval, annotations, &Background::default(), "", policy);
 
         let state = event.approval.state();
         let heading = match state {
