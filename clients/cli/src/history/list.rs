@@ -30,7 +30,7 @@ use crate::{
     output::{
         TITLE, colour,
         describe::{abbreviate, after, heading, notices, row_note, sentence, shorten, statement},
-        groups, is_flagged,
+        groups,
         listing::Listing,
         paged, print_stderr, state_colour, times,
         wrap::INDENT,
@@ -395,7 +395,13 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         let details = statement(lift.by.name(), &time, "", &abbreviate(&lift.reason));
         parts.push(format!("{} {details}", lift.word));
     }
-    parts.extend(approval.notices().iter().filter(|notice| is_flagged(notice)).map(sentence));
+    parts.extend(
+        approval
+            .notices()
+            .iter()
+            .filter(|notice| display::notices::is_flag_or_warning(notice))
+            .map(sentence),
+    );
     parts.push(row_note(approval).to_owned());
     parts
 }

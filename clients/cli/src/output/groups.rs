@@ -38,7 +38,7 @@ pub(crate) fn marked<'a>(
 }
 
 /// A heading, and a line for each request. `is_abridged` leaves out most requests that have neither
-/// a mark nor a flagged notice of their own.
+/// a mark nor a flag or a warning of their own.
 pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) -> String {
     let Some(first) = group.first() else { return String::new() };
     let heading = groups::row_heading(first, group.len(), quoted);
@@ -70,8 +70,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
     let mut ordinary = 0;
     for (approval, mark) in marked(group, listing) {
         let own_notices = approval.notices().iter().filter(|notice| !is_about_others(notice));
-        let is_flagged = own_notices.clone().any(super::is_flagged);
-        if mark.is_empty() && !is_flagged {
+        let has_notices = own_notices.clone().any(notices::is_flag_or_warning);
+        if mark.is_empty() && !has_notices {
             ordinary += 1;
             if is_abridged && ordinary > MAX_ORDINARY_LINES {
                 continue;
@@ -88,7 +88,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         if !difference.is_empty() {
             text += &format!("{INDENT}{difference}\n");
         }
-        if is_flagged {
+        if has_notices {
             for notice in own_notices.map(sentence) {
                 text += &format!("{INDENT}{notice}\n");
             }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use anstyle::{AnsiColor, Style};
-use approval_client::proto::{Approval, ApprovalState, Notice};
+use approval_client::proto::{Approval, ApprovalState};
 use approval_display::json;
 use clap::ValueEnum;
 use prost::{Message, Name};
@@ -76,11 +76,6 @@ pub(super) fn colour(approval: &Approval) -> Style {
     } else {
         state_colour(approval.state())
     }
-}
-
-/// Whether a notice must appear even in a short list.
-pub(crate) fn is_flagged(notice: &Notice) -> bool {
-    notice.warning || !notice.label.is_empty()
 }
 
 pub(super) fn state_colour(state: ApprovalState) -> Style {

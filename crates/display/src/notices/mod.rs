@@ -106,6 +106,17 @@ pub fn is_blocked(approval: &Approval) -> bool {
     })
 }
 
+/// Whether a notice flags its request, so that "Select all" leaves it out. A warning that most held
+/// requests have, such as an exceeded budget, has no label and is no flag.
+pub fn is_flag(notice: &Notice) -> bool {
+    !notice.label.is_empty()
+}
+
+/// Whether even a short list or a group's message shows a notice.
+pub fn is_flag_or_warning(notice: &Notice) -> bool {
+    is_flag(notice) || notice.warning
+}
+
 fn note(kind: NoticeKind, label: &str, message: impl Into<Message>) -> Notice {
     let Message { text, time, parts } = message.into();
     Notice {

@@ -310,10 +310,10 @@ impl RequestText {
         [vec![group], warned].concat()
     }
 
-    /// Whether it has a warning or a labelled note that is not among the `common` details.
+    /// Whether it has a warning or a flag that is not among the `common` details.
     fn has_own_warning(&self, common: &LabeledFields) -> bool {
         self.approval.notices().iter().filter(|notice| !is_about_others(notice)).any(|notice| {
-            (notice.warning || !notice.label.is_empty()) && !common.contains(&notice_line(notice))
+            notices::is_flag_or_warning(notice) && !common.contains(&notice_line(notice))
         })
     }
 

@@ -8,7 +8,7 @@ use approval_api::{
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display::{
     self as display, StatusLine,
-    notices::{is_about_others, is_blocked, no_longer_gated},
+    notices::{is_about_others, is_blocked, is_flag, no_longer_gated},
     subject,
 };
 use approval_policy::{Rule, title::Description};
@@ -142,7 +142,7 @@ impl Card {
     /// The notices for a row of a group: its warnings, and whatever explains one of its flags. The
     /// group says those about other operations only once.
     pub(crate) fn row_warnings(&self) -> impl Iterator<Item = &Notice> {
-        let notes = self.summary.notices().iter().filter(|it| !it.warning && !it.label.is_empty());
+        let notes = self.summary.notices().iter().filter(|it| !it.warning && is_flag(it));
         self.warnings().chain(notes).filter(|notice| !is_about_others(notice))
     }
 

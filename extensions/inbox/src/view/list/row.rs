@@ -3,8 +3,11 @@
 use approval_api::{escape::prose, proto};
 use approval_core::approval::ApprovalView;
 use approval_display::{
-    self as display, LATE_SECONDS, RowRequester, difference::differences, notices::is_about_others,
-    subject, summary::Summary,
+    self as display, LATE_SECONDS, RowRequester,
+    difference::differences,
+    notices::{is_about_others, is_flag},
+    subject,
+    summary::Summary,
 };
 use approval_policy::title::{Description, Style, Title};
 use approval_service::{
@@ -228,9 +231,9 @@ fn labels(card: &Card, is_wanted: fn(&proto::Notice) -> bool) -> Vec<String> {
         return Vec::new();
     }
 
-    let notices = card.summary.notices().iter().filter(|notice| is_wanted(notice));
+    let notices =
+        card.summary.notices().iter().filter(|notice| is_flag(notice) && is_wanted(notice));
     let mut labels: Vec<String> = notices.map(|notice| notice.label.clone()).collect();
-    labels.retain(|label| !label.is_empty());
     labels.dedup();
     labels
 }
