@@ -4,8 +4,9 @@
 use approval_api::{
     digest::Context,
     json::{Children, Lists, Tree},
-    proto::{ActionPolicy, Approval},
+    proto::{ActionPolicy, Approval, Notice, NoticeKind},
 };
+use approval_display::notices::is_about_others;
 use approval_shell::field;
 use unicode_bidi::{BidiClass, bidi_class};
 
@@ -29,12 +30,8 @@ const MAX_UNWRAPPED_BYTES: usize = 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotRoutine {
     HighSeverity,
-    /// It has a warning or a label, as those that "Select all" leaves out.
-    Flagged,
-    /// The page flags it within its group.
-    Unusual,
-    /// Its group could not be read completely, so it may be unusual.
-    NotCompared,
+    /// It has a notice that takes more than a dialog to judge.
+    Notice,
     /// Plain text cannot mark the changes.
     Diff,
     /// A command can hold a secret under any name, so it must not leave the service.
@@ -53,9 +50,7 @@ impl NotRoutine {
     pub fn cause(self) -> &'static str {
         match self {
             Self::HighSeverity => "it has high severity",
-            Self::Flagged => "it has a warning or a flag",
-            Self::Unusual => "it is unlike the requester's other requests",
-            Self::NotCompared => "there are too many pending requests to compare it with",
+            Self::Notice => "it has a warning that needs a closer look",
             Self::Diff => "it has a diff",
             Self::ShellCommand => "it runs a shell command",
             Self::Query => "its URL has a query",
@@ -76,8 +71,8 @@ pub fn parameters(
     if approval.has_high_severity() {
         return Err(NotRoutine::HighSeverity);
     }
-    if approval.notices().iter().any(|notice| notice.warning || !notice.label.is_empty()) {
-        return Err(NotRoutine::Flagged);
+    if !approval.notices().iter().all(is_routine) {
+        return Err(NotRoutine::Notice);
     }
     if !rule.diff.is_empty() {
         return Err(NotRoutine::Diff);
@@ -93,6 +88,25 @@ pub fn parameters(
     }
 
     checked(plain_text(&Parameters::new(context, rule).rows)?)
+}
+
+/// Whether a dialog may show *Approve* beside a notice. A dialog is for reading one request, so this
+/// allows more than "Select all" does.
+fn is_routine(notice: &Notice) -> bool {
+    match notice.kind() {
+        // It is emphasized if the run has failed, or its result is unknown.
+        NoticeKind::AlreadyRan => !notice.emphasized,
+        NoticeKind::DenialLifted | NoticeKind::LastRun | NoticeKind::WorkspaceUnregistered => true,
+
+        // Some of these can also be about the operation itself.
+        NoticeKind::RecentDenials
+        | NoticeKind::RecentRevocation
+        | NoticeKind::ActionChangeRequested
+        | NoticeKind::EarlierRunFailed
+        | NoticeKind::VariantRan => is_about_others(notice),
+
+        _ => false,
+    }
 }
 
 /// How a routine request differs from the last run of its series: a heading, and the lines of a
@@ -189,7 +203,7 @@ fn unambiguous(line: String, names: usize) -> Result<String, NotRoutine> {
 
 #[cfg(test)]
 mod tests {
-    use approval_api::proto::{Notice, ReaderView};
+    use approval_api::proto::{NoticeScope, ReaderView};
     use serde_json::{Value, json};
 
     use super::*;
@@ -245,18 +259,32 @@ mod tests {
     }
 
     #[test]
-    fn notice_without_a_warning_or_a_label_is_routine() {
-        for (warning, label, expected) in [
-            (false, "", Ok(String::new())),
-            (true, "", Err(NotRoutine::Flagged)),
-            (false, "Raw values", Err(NotRoutine::Flagged)),
+    fn only_the_listed_notices_leave_a_request_routine() {
+        let notice = |kind: NoticeKind, scope: NoticeScope| Notice {
+            kind: kind.into(),
+            scope: scope.into(),
+            ..Notice::default()
+        };
+        let ran = notice(NoticeKind::AlreadyRan, NoticeScope::Operation);
+        let future_kind =
+            Notice { kind: 999, ..notice(NoticeKind::Unspecified, NoticeScope::Action) };
+
+        for (notice, expected) in [
+            (Notice { warning: true, ..ran.clone() }, true),
+            (Notice { emphasized: true, ..ran }, false),
+            (notice(NoticeKind::DenialLifted, NoticeScope::Operation), true),
+            (notice(NoticeKind::DeniedBefore, NoticeScope::Operation), false),
+            (notice(NoticeKind::EarlierRunFailed, NoticeScope::Action), true),
+            (notice(NoticeKind::EarlierRunFailed, NoticeScope::Operation), false),
+            (notice(NoticeKind::RawValues, NoticeScope::Request), false),
+            (future_kind, false),
         ] {
-            let notices = vec![Notice { warning, label: label.to_owned(), ..Notice::default() }];
+            let notices = vec![notice.clone()];
             let reader_view = Some(ReaderView { notices, ..ReaderView::default() });
             let approval = Approval { reader_view, ..Approval::default() };
 
-            let context = Context::from_canonical("{}");
-            assert_eq!(parameters(&approval, &context, &ActionPolicy::default()), expected);
+            let shown = parameters(&approval, &Context::from_canonical("{}"), &Default::default());
+            assert_eq!(shown.is_ok(), expected, "{notice:?}");
         }
     }
 }

@@ -26,7 +26,6 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
-    group,
     modal::{Link, Modal, REASON_ID, Shown},
     press::{Choice, Press},
     review::{Review, state},
@@ -254,14 +253,16 @@ impl Dialogs {
         let _turn = share.turn().await;
         let request = self.service.visible(caller, namespace, id).await?;
         let reader = self.service.detailed_reader(caller, &request).await?;
-        let review = Review::new(&request, &reader);
 
-        if review.parameters.is_ok()
-            && let Some(why) = group::obstacle(&self.service, caller, &request).await?
-        {
-            return Ok(review.not_routine(why));
+        let mut quoted = Vec::new();
+        for id in Review::quoted_ids(&request, &reader) {
+            match self.service.visible(caller, namespace, id).await {
+                Ok(earlier) => quoted.push(earlier),
+                Err(Error::ApprovalNotFound) => {}
+                Err(error) => return Err(error),
+            }
         }
-        Ok(review)
+        Ok(Review::new(&request, &reader, &quoted))
     }
 
     async fn update(&self, view_id: &str, modal: &Modal) -> Result<(), ApiError> {

@@ -35,7 +35,6 @@ use self::{
 
 pub mod config;
 mod dialogs;
-mod group;
 mod modal;
 mod press;
 mod review;

@@ -1,8 +1,10 @@
 //! What one person may read and do in the dialog about one request.
 
+use std::collections::BTreeSet;
+
 use approval_api::{
     escape::{exact, prose},
-    proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility},
+    proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility, Notice},
 };
 use approval_core::approval::ApprovalView;
 use approval_display::{self as display, StatusLine, capitalised};
@@ -11,6 +13,7 @@ use approval_service::{
     proto::{chat::ChatApproval, convert, policy::presentation},
     rpc::reader::Reader,
 };
+use uuid::Uuid;
 
 use crate::modal::{Link, Modal, Shown};
 
@@ -22,11 +25,19 @@ pub(crate) struct Review {
     /// The parameters if the person may approve here, or else the sentences that say why not.
     pub(crate) parameters: Result<Parameters, String>,
     effect: String,
+    notices: Vec<NoticeLines>,
     facts: Vec<(&'static str, String)>,
     /// The requester's reasons and the approvers' comments, with their labels.
     quotations: Vec<(String, String)>,
     may_deny: bool,
     may_ask_for_change: bool,
+}
+
+struct NoticeLines {
+    /// "Warning" or "Note", and the sentence.
+    fact: (&'static str, String),
+    /// An approver's words about an earlier request, and a label with that request's title.
+    quotation: Option<(String, String)>,
 }
 
 /// The lines of a routine request.
@@ -37,8 +48,20 @@ pub(crate) struct Parameters {
 }
 
 impl Review {
-    /// `reader` must be a detailed one, because a list's reader lacks some warnings.
-    pub(crate) fn new(request: &ApprovalView, reader: &Reader<'_>) -> Self {
+    /// The earlier requests whose approvers a request's notices quote.
+    pub(crate) fn quoted_ids(request: &ApprovalView, reader: &Reader<'_>) -> BTreeSet<Uuid> {
+        let approval = reader.summary(request);
+        let quoting = approval.notices().iter().filter(|notice| !notice.quote.is_empty());
+        quoting.filter_map(|notice| notice.approval_id.parse().ok()).collect()
+    }
+
+    /// `reader` must be a detailed one, because a list's reader lacks some warnings. `quoted` has
+    /// those of the [quoted requests](Self::quoted_ids) that the person may see.
+    pub(crate) fn new(
+        request: &ApprovalView,
+        reader: &Reader<'_>,
+        quoted: &[ApprovalView],
+    ) -> Self {
         let caller = reader.caller();
         let operation = &request.request.operation;
         let description = caller.policy().describe(operation);
@@ -51,12 +74,16 @@ impl Review {
         }
         let approval = ChatApproval::new(approval, &description);
         let view = approval.reader_view.clone().unwrap_or_default();
+        let notices: Vec<_> =
+            approval.notices().iter().map(|notice| notice_lines(notice, reader, quoted)).collect();
         let facts = facts(&approval, &reader.breadcrumbs(request));
         let quotations = quotations(&approval);
 
         let parameters = match view.approve() {
             Eligibility::Allowed => parameters(request, &approval, reader, &presentation(&rule))
-                .and_then(|lines| check_text(&approval.title, &facts, &quotations).map(|()| lines))
+                .and_then(|lines| {
+                    check_text(&approval.title, &notices, &facts, &quotations).map(|()| lines)
+                })
                 .map_err(why_not_routine),
             eligibility => Err(why_ineligible(eligibility, &approval)),
         };
@@ -72,18 +99,13 @@ impl Review {
             },
             parameters,
             effect: prose(&rule.description),
+            notices,
             facts,
             quotations,
             may_deny: view.deny() == Eligibility::Allowed,
             may_ask_for_change: reader.may_ask_for_change(request),
             approval,
         }
-    }
-
-    /// The same dialog without the parameters and *Approve*.
-    pub(crate) fn not_routine(self, why: NotRoutine) -> Self {
-        let shown = Shown { has_approve: false, ..self.shown };
-        Self { shown, parameters: Err(why_not_routine(why)), ..self }
     }
 
     /// Whether the person's approval is on record, so that another press changes nothing.
@@ -98,10 +120,15 @@ impl Review {
             Err(why) => return self.modal_without_approve(why, link),
         };
 
-        let mut modal = Modal::default()
-            .heading(&self.approval.title)
-            .paragraph(&self.effect)
-            .facts(&self.facts);
+        let mut modal = Modal::default().heading(&self.approval.title).paragraph(&self.effect);
+        for NoticeLines { fact, quotation } in &self.notices {
+            modal = modal.facts(std::slice::from_ref(fact));
+            if let Some((label, words)) = quotation {
+                modal = modal.quotation(label, words);
+            }
+        }
+
+        modal = modal.facts(&self.facts);
         for (label, words) in &self.quotations {
             modal = modal.quotation(label, words);
         }
@@ -122,8 +149,8 @@ impl Review {
 
     /// It has no parameters, and shortens long text, as the channel's message does.
     pub(crate) fn modal_without_approve(&self, why: &str, link: &Link) -> Modal {
-        let facts: Vec<_> =
-            self.facts.iter().map(|(label, value)| (*label, shortened(value))).collect();
+        let facts = self.notices.iter().map(|notice| &notice.fact).chain(&self.facts);
+        let facts: Vec<_> = facts.map(|(label, value)| (*label, shortened(value))).collect();
         let modal = Modal::default()
             .heading(&self.approval.title)
             .paragraph(why)
@@ -162,14 +189,23 @@ fn parameters(
     Ok(Parameters { values, changes: routine::changes((approval, context), earlier, rule)? })
 }
 
-fn facts(approval: &Approval, breadcrumbs: &[String]) -> Vec<(&'static str, String)> {
-    let mut facts = Vec::new();
-    for notice in approval.notices() {
-        facts.push((if notice.warning { "Warning" } else { "Note" }, notice.message.clone()));
-    }
+/// "That is production." would mislead beside a harmless request, so a quotation needs the title of
+/// its own request.
+fn notice_lines(notice: &Notice, reader: &Reader<'_>, quoted: &[ApprovalView]) -> NoticeLines {
+    let earlier = quoted.iter().find(|one| one.id().to_string() == notice.approval_id);
+    let quotation = earlier.filter(|_| !notice.quote.is_empty()).map(|earlier| {
+        let description = reader.caller().policy().describe(&earlier.request.operation);
+        let title = description.message_title(reader.workspace_name(earlier));
+        (format!("Said about that request: {title}"), prose(&notice.quote))
+    });
 
+    let label = if notice.warning { "Warning" } else { "Note" };
+    NoticeLines { fact: (label, notice.message.clone()), quotation }
+}
+
+fn facts(approval: &Approval, breadcrumbs: &[String]) -> Vec<(&'static str, String)> {
     let place = breadcrumbs.join(" / ");
-    facts.extend([
+    vec![
         ("Requested by", display::requester(approval)),
         ("Action", approval.action.clone()),
         ("Workspace", exact(&approval.workspace_id)),
@@ -177,8 +213,7 @@ fn facts(approval: &Approval, breadcrumbs: &[String]) -> Vec<(&'static str, Stri
         ("Namespace", display::namespace(approval).to_owned()),
         ("Approved by", display::approvers(approval)),
         ("State", state(approval)),
-    ]);
-    facts
+    ]
 }
 
 fn quotations(approval: &Approval) -> Vec<(String, String)> {
@@ -192,14 +227,20 @@ fn quotations(approval: &Approval) -> Vec<(String, String)> {
 /// A dialog with *Approve* shortens nothing, so the text above the parameters must be short too.
 fn check_text(
     title: &str,
-    facts: &[(&str, String)],
+    notices: &[NoticeLines],
+    facts: &[(&'static str, String)],
     quotations: &[(String, String)],
 ) -> Result<(), NotRoutine> {
-    let facts: Vec<&str> = facts.iter().map(|(_, value)| value.as_str()).collect();
-    routine::checked(format!("{title}\n{}", facts.join("\n")))?;
+    let of_notices = notices.iter().filter_map(|notice| notice.quotation.as_ref());
+    let facts = notices.iter().map(|notice| &notice.fact).chain(facts);
+
+    let mut lines = vec![title];
+    lines.extend(facts.map(|(_, value)| value.as_str()));
+    lines.extend(of_notices.clone().map(|(label, _)| label.as_str()));
+    routine::checked(lines.join("\n"))?;
 
     // Each quotation is a block of its own, so it can be in any language.
-    let quoted: Vec<&str> = quotations.iter().map(|(_, words)| words.as_str()).collect();
+    let quoted: Vec<&str> = of_notices.chain(quotations).map(|(_, words)| words.as_str()).collect();
     if routine::is_short(&quoted.join("\n")) { Ok(()) } else { Err(NotRoutine::TooLong) }
 }
 

@@ -1,6 +1,6 @@
 //! What a dialog shows and offers.
 
-use approval_client::proto::ApprovalState;
+use approval_client::proto::{ApprovalState, OperationResult};
 use serde_json::json;
 
 use super::*;
@@ -72,60 +72,68 @@ async fn dialog_has_no_parameters_and_no_approve_unless_it_is_routine_and_comple
 }
 
 #[tokio::test]
-async fn request_that_is_unlike_the_rest_needs_the_page() {
+async fn earlier_run_keeps_approve_unless_it_may_have_failed() {
     let site = Site::new().await;
-    let production = site.request(delete_workspace("payments-prod")).await;
-    let open = site.review(ALICE, &production).await;
-    let mut previews = Vec::new();
-    for number in 1..=5 {
-        previews.push(site.request(delete_workspace(&format!("preview-{number}"))).await);
+    let bob = site.server.caller("bob").await;
+
+    for (workspace, result, words, controls) in [
+        ("w1", None, "No result was reported.", &ALL_CONTROLS[..]),
+        ("w2", Some(OperationResult::Succeeded), "and succeeded.", &ALL_CONTROLS),
+        ("w3", Some(OperationResult::Failed), "and failed.", &DENY_CONTROLS),
+        ("w4", Some(OperationResult::Unknown), "its result is unknown.", &DENY_CONTROLS),
+    ] {
+        let ran = execute(&site.backend, &bob, delete_workspace(workspace)).await;
+        if let Some(result) = result {
+            site.backend.report(&ran, result, "").await.unwrap();
+        }
+
+        let dialog = site.review(ALICE, &site.request(delete_workspace(workspace)).await).await;
+
+        assert_says(&dialog, "Warning: This operation already ran");
+        assert_says(&dialog, words);
+        assert_eq!(dialog.controls(), controls, "{result:?}");
     }
-
-    let dialog = site.review(ALICE, &production).await;
-
-    assert_says(&dialog, "it is unlike the requester's other requests");
-    assert_eq!(dialog.controls(), DENY_CONTROLS);
-    assert_refused(&site.slack.approve(&open).await, "unlike");
-    site.assert_undecided(&production).await;
-    assert_eq!(site.review(ALICE, &previews[0]).await.controls(), ALL_CONTROLS);
 }
 
 #[tokio::test]
-async fn newer_requests_of_another_group_do_not_hide_an_outlier() {
+async fn denial_of_another_operation_is_quoted_with_its_title_above_the_parameters() {
     let site = Site::new().await;
-    let production = site.request(delete_workspace("payments-prod")).await;
-    let mut previews = Vec::new();
-    for number in 1..=5 {
-        previews.push(site.request(delete_workspace(&format!("preview-{number}"))).await);
-    }
-    for number in 0..250 {
-        site.request(for_person("sam", delete_workspace(&format!("w{number}")))).await;
-    }
+    let denied = site.request(refund("A-17", 1499)).await;
+    site.slack.deny(&site.review(ALICE, &denied).await, "That order is a fraud.").await;
+    let id = site.request(refund("B-2", 500)).await;
 
-    let dialog = site.review(ALICE, &production).await;
+    let dialog = site.review(ALICE, &id).await;
 
-    assert_says(&dialog, "it is unlike the requester's other requests");
-    assert_eq!(dialog.controls(), DENY_CONTROLS);
-    assert_eq!(site.review(ALICE, &previews[0]).await.controls(), ALL_CONTROLS);
+    let text = dialog.text();
+    let (above, _) = text.split_once("Parameters").unwrap();
+    assert!(above.contains("Warning: An approver denied a different request"), "{text}");
+    assert!(above.contains(": Refund order A-17 in w1\n> That order is a fraud.\n"), "{text}");
+    assert_says(&site.slack.approve(&dialog).await, "You approved");
 }
 
 #[tokio::test]
-async fn request_whose_group_is_too_large_to_read_needs_the_page() {
+async fn lifted_denial_keeps_approve() {
     let site = Site::new().await;
-    let crowded = site.request(delete_workspace("payments-prod")).await;
-    let alone = site.request(for_person("sam", delete_workspace("preview-1"))).await;
-    // More than four pages of 1 MiB.
-    let context = json!({"note": "x".repeat(60_000)});
-    for number in 0..72 {
-        site.request(request_with(&format!("w{number}"), "delete_workspace", context.clone()))
-            .await;
+    let denied = site.request(delete_workspace("w1")).await;
+    site.slack.deny(&site.review(ALICE, &denied).await, "Not yet.").await;
+    site.server.caller("bob").await.lift(&denied).await.unwrap();
+
+    let dialog = site.review(ALICE, &site.request(delete_workspace("w1")).await).await;
+
+    assert_says(&dialog, "but that denial was lifted.");
+    assert_says(&dialog, ": Delete workspace w1\n> Not yet.\n");
+    assert_eq!(dialog.controls(), ALL_CONTROLS);
+}
+
+#[tokio::test]
+async fn requesters_other_pending_requests_do_not_remove_approve() {
+    let site = Site::new().await;
+    let production = site.request(delete_workspace("payments-prod")).await;
+    for number in 1..=5 {
+        site.request(delete_workspace(&format!("preview-{number}"))).await;
     }
 
-    let dialog = site.review(ALICE, &crowded).await;
-
-    assert_says(&dialog, "too many pending requests to compare");
-    assert_eq!(dialog.controls(), DENY_CONTROLS);
-    assert_eq!(site.review(ALICE, &alone).await.controls(), ALL_CONTROLS);
+    assert_eq!(site.review(ALICE, &production).await.controls(), ALL_CONTROLS);
 }
 
 #[tokio::test]

@@ -83,7 +83,7 @@ async fn press_is_checked_against_the_current_policy() {
         (policy().add_key("actions.refund.highlight", inline("['visa']")), "a warning"),
         (policy().add_key("actions.refund.confirm", "login"), "became stricter"),
         (policy().add_key("actions.refund.approvals_required", 2), "became stricter"),
-        (policy().set("actions.refund.money.amount.decimals.EUR", 0), "a flag"),
+        (policy().set("actions.refund.money.amount.decimals.EUR", 0), "a warning"),
     ] {
         site.reload(&changed).await;
 
