@@ -29,7 +29,6 @@ pub struct Member {
     is_ultra_restricted: bool,
     #[serde(default)]
     is_stranger: bool,
-    is_email_confirmed: Option<bool>,
     #[serde(default)]
     profile: Profile,
 }
@@ -58,16 +57,12 @@ impl Member {
         (is_in_team || is_in_organisation) && !is_guest && !self.deleted && !self.is_bot
     }
 
-    /// Whether the profile has this address, in any case. It may be unconfirmed, as for members who
-    /// have joined through single sign-on, so it must not identify an approver.
-    pub fn has_address(&self, address: &str) -> bool {
-        self.profile.email.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(address))
-    }
-
-    /// The e-mail address. `None` if Slack says that it is unconfirmed, or if the app lacks the
-    /// scope `users:read.email`.
+    /// The e-mail address. `None` if the app lacks the scope `users:read.email`.
+    ///
+    /// Members who have joined through single sign-on never confirm it, so it may only be compared
+    /// with the address of a person whose id is known.
     pub fn address(&self) -> Option<&str> {
-        if self.is_email_confirmed == Some(false) { None } else { self.profile.email.as_deref() }
+        self.profile.email.as_deref()
     }
 }
 

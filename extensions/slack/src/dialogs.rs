@@ -233,7 +233,7 @@ impl Dialogs {
             return Err(Refusal::Unidentified(why.to_owned()));
         }
         let Some(address) = member.address() else {
-            let why = "Slack reports no confirmed e-mail address for you";
+            let why = "Slack reports no e-mail address for you";
             return Err(Refusal::Unidentified(why.to_owned()));
         };
 

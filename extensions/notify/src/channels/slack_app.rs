@@ -137,7 +137,9 @@ impl SlackApp {
 
         let is_meant = match addressee {
             Addressee::UserId(_) => true,
-            Addressee::Address(address) => user.has_address(address),
+            Addressee::Address(address) => {
+                user.address().is_some_and(|own| own.eq_ignore_ascii_case(address))
+            }
         };
         Ok(if is_meant && user.is_full_member_of(team) { Some(user.id) } else { None })
     }

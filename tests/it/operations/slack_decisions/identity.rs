@@ -38,8 +38,7 @@ async fn every_press_needs_a_full_member_with_the_listed_address() {
     for (field, value, reason) in [
         ("profile", json!({"email": "new@corp.example"}), "lacks the person's address"),
         ("profile", json!({"email": "dana@corp.example"}), "lacks the person's address"),
-        ("profile", json!({}), "no confirmed e-mail address"),
-        ("is_email_confirmed", json!(false), "no confirmed e-mail address"),
+        ("profile", json!({}), "no e-mail address"),
         ("is_restricted", json!(true), "not an active, full member"),
         ("is_ultra_restricted", json!(true), "not an active, full member"),
         ("is_bot", json!(true), "not an active, full member"),
@@ -62,6 +61,21 @@ async fn every_press_needs_a_full_member_with_the_listed_address() {
         site.slack.workspace().users.clone_from(&users);
     }
     site.assert_undecided(&id).await;
+}
+
+#[tokio::test]
+async fn member_with_single_sign_on_decides_if_the_address_is_the_listed_one() {
+    let site = Site::new().await;
+    site.slack.change_user(ALICE, "is_email_confirmed", json!(false));
+    let approved = site.review(ALICE, &site.request(delete_workspace("w1")).await).await;
+    let denied = site.review(ALICE, &site.request(delete_workspace("w2")).await).await;
+    let refused = site.review(ALICE, &site.request(delete_workspace("w3")).await).await;
+
+    assert_says(&site.slack.approve(&approved).await, "You approved");
+    assert_says(&site.slack.deny(&denied, "no").await, "You denied");
+
+    site.slack.change_user(ALICE, "profile", json!({"email": "dana@corp.example"}));
+    assert_refused(&site.slack.approve(&refused).await, "lacks the person's address");
 }
 
 #[tokio::test]
