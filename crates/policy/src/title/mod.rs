@@ -41,7 +41,8 @@ enum Detail {
     All,
     /// Like `All`, but only the field names of a query, and only the rules of a command.
     Message,
-    /// Each context field is replaced with `…`.
+    /// Each context field is replaced with `…`. If one says what the operation does, because it is
+    /// the request or begins the title, the action's name replaces it instead.
     Workspace,
 }
 
@@ -173,6 +174,11 @@ impl Title {
                     workspace_label(operation.workspace_id.as_str(), workspace_name, name)
                 }
                 (_, Some(formatted), _) => formatted,
+                _ if detail == Detail::Workspace
+                    && (field == REQUEST_FIELD || title.is_empty()) =>
+                {
+                    self::words(&operation.action)
+                }
                 (.., None) | (REQUEST_FIELD, _, Some(Value::Object(_))) => "…".to_owned(),
                 (.., Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
                 (.., Some(Value::String(text))) => abbreviate(text, MAX_VALUE_CHARS, name),
@@ -435,7 +441,7 @@ mod tests {
             [
                 "DELETE /a?token=…&force=yes&abareandlongsecret=\"\" on w1",
                 "DELETE /a?force=…&token=…&… on w1",
-                "… on w1"
+                &format!("{} on w1", words(&Operation::example().action))
             ]
         );
         for imitation in ["id=7%26dry_run%3D1", "dry_run%3D1%26id=7", "a=%23&b=%2526"] {

@@ -29,7 +29,10 @@ async fn start() -> (Announcer, Slack) {
     slack.add_user(SAM, "sam@example.com");
     let refund =
         inline("{ title = 'Refund {amount} in {workspace}', fields = { amount = 'string' } }");
-    let policy = policy_text().add_key("actions.refund", refund) + PEOPLE;
+    let drafted = inline("{ title = '{request} on {workspace}' }");
+    let policy =
+        policy_text().add_key("actions.refund", refund).add_key("actions.drop_table", drafted)
+            + PEOPLE;
     (Announcer::with_policy(&direct_config(&slack), SHORT_DELAYS, &policy).await, slack)
 }
 
@@ -61,6 +64,18 @@ async fn owner_reads_that_their_agent_is_waiting_and_how_that_ended() {
     let everything = format!("{:?}", slack.workspace().calls);
     assert!(!everything.contains("s3cret") && !everything.contains("alice"), "{everything}");
     assert!(slack.messages(CHANNEL).is_empty());
+}
+
+#[tokio::test]
+async fn actions_name_stands_for_the_request_in_a_drafted_title() {
+    let (team, slack) = start().await;
+    let context = json!({"request": {"method": "DELETE", "path": "/tables/s3cret"}});
+    let call = for_person("sam@example.com", request_with("ds", "drop_table", context));
+
+    team.backend.require_pending(call).await;
+
+    let expected = "An agent that acts for you is waiting for approval: Drop table on ds";
+    assert_eq!(headings(&team, &slack, SAM).await, [expected]);
 }
 
 #[tokio::test]
