@@ -158,9 +158,15 @@ fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
         return Err(ApiError::RateLimited(DEFAULT_RETRY_AFTER));
     }
 
-    let is_code = (1..=MAX_ERROR_CODE_CHARS).contains(&error.len())
-        && error.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    Err(ApiError::Rejected(if is_code { error } else { "unknown_error".to_owned() }))
+    Err(ApiError::Rejected(loggable_code(&error)))
+}
+
+/// A code of Slack's such as `not_in_channel`, or `unknown_error` for any other text, which could
+/// contain a secret.
+pub fn loggable_code(code: &str) -> String {
+    let is_code = (1..=MAX_ERROR_CODE_CHARS).contains(&code.len())
+        && code.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if is_code { code } else { "unknown_error" }.to_owned()
 }
 
 fn unavailable(error: reqwest::Error) -> ApiError {

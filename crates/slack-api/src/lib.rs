@@ -6,6 +6,6 @@ mod client;
 mod member;
 mod review;
 
-pub use client::{ApiError, ApiUrl, WebApi};
+pub use client::{ApiError, ApiUrl, WebApi, loggable_code};
 pub use member::{Member, Team};
 pub use review::{REVIEW_ACTION_ID, ReviewTarget};

@@ -15,7 +15,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use approval_runtime::telemetry::outage::{Outage, failing};
 use approval_service::{extension::auth::SlackUsers, rpc::ApprovalService, urls::PublicUrl};
 use approval_slack_api::{ApiError, Team, WebApi};
@@ -23,7 +23,7 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use serde_json::json;
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 
 pub use self::config::Settings;
@@ -46,6 +46,13 @@ const COMPONENT: &str = "slack_connection";
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(250);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(30);
 
+/// The reasons for which Slack replaces a connection every few hours.
+const ROUTINE_DISCONNECTS: [&str; 2] = ["warning", "refresh_requested"];
+
+/// After any other reason, the outage lasts this long. Slack greets a new connection before it
+/// closes that or another server's, so the alert would otherwise never fire.
+const DISCONNECT_OUTAGE: Duration = Duration::from_mins(10);
+
 /// Slack allows about as many lookups of users in a minute, so more could not succeed.
 const MAX_CONCURRENT_PRESSES: usize = 100;
 
@@ -63,6 +70,7 @@ pub async fn serve(
         dialogs: Arc::new(Dialogs { api: settings.bot, service, users, public_url }),
         presses: JoinSet::new(),
         outage: Outage::of(COMPONENT, "the connection to Slack".into()),
+        outage_end: Instant::now(),
     };
     // The metric exists before the first failure.
     failing(COMPONENT).add(0);
@@ -77,6 +85,8 @@ struct Listener {
     /// They outlive the connection on which they arrived.
     presses: JoinSet<()>,
     outage: Outage,
+    /// A working connection ends the outage only after this time.
+    outage_end: Instant,
 }
 
 impl Listener {
@@ -111,13 +121,29 @@ impl Listener {
         let team = team.context("auth.slack.token_file")?;
         let mut socket = Socket::open(&self.app).await?;
 
+        let mut is_greeted = false;
         loop {
-            match socket.receive().await? {
-                Envelope::Hello => {
+            let envelope = tokio::select! {
+                biased;
+                () = sleep_until(self.outage_end), if is_greeted && self.outage.is_ongoing() => {
                     self.outage.record_success();
+                    continue;
+                }
+                envelope = socket.receive() => envelope?,
+            };
+
+            match envelope {
+                Envelope::Hello => {
+                    is_greeted = true;
                     tracing::info!("connected to Slack");
                 }
-                Envelope::Disconnect => return Ok(()),
+                Envelope::Disconnect(reason) if ROUTINE_DISCONNECTS.contains(&reason.as_str()) => {
+                    return Ok(());
+                }
+                Envelope::Disconnect(reason) => {
+                    self.outage_end = Instant::now() + DISCONNECT_OUTAGE;
+                    bail!("Slack has closed the connection with the reason {reason}");
+                }
                 Envelope::Interactive { envelope_id, payload } => {
                     while self.presses.try_join_next().is_some() {}
                     if self.presses.len() >= MAX_CONCURRENT_PRESSES {

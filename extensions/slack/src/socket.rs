@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use approval_service::{extension::http_client, urls::is_secure_url};
-use approval_slack_api::WebApi;
+use approval_slack_api::{WebApi, loggable_code};
 use futures_util::{SinkExt, StreamExt};
 use reqwest::{StatusCode, Upgraded, Url, header};
 use serde::Deserialize;
@@ -31,7 +31,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, PartialEq)]
 pub(crate) enum Envelope {
     Hello,
-    Disconnect,
+    /// Holds the reason, such as `too_many_websockets`.
+    Disconnect(String),
     Interactive {
         envelope_id: String,
         payload: Value,
@@ -51,7 +52,9 @@ impl Envelope {
 
         Some(match message["type"].as_str()? {
             "hello" => Self::Hello,
-            "disconnect" => Self::Disconnect,
+            "disconnect" => {
+                Self::Disconnect(loggable_code(message["reason"].as_str().unwrap_or_default()))
+            }
             "interactive" => Self::Interactive { envelope_id: envelope_id?, payload },
             _ => Self::Other { envelope_id: envelope_id? },
         })
@@ -185,7 +188,7 @@ mod fuzz_tests {
 
             let outcome = match Envelope::parse(&text) {
                 Some(Envelope::Hello) => "hello",
-                Some(Envelope::Disconnect) => "disconnect",
+                Some(Envelope::Disconnect(_)) => "disconnect",
                 Some(Envelope::Interactive { envelope_id, payload }) => {
                     prop_assert_eq!(sent["envelope_id"].as_str(), Some(envelope_id.as_str()));
                     prop_assert_eq!(&sent["payload"], &payload);

@@ -4,7 +4,7 @@ use approval_client::proto::ApprovalState;
 
 use super::*;
 use crate::{
-    metrics::{until_failing, until_page},
+    metrics::{numbers, until_failing, until_page},
     requests::delete_workspace,
     server::{log_of, program, start, until, write_deployment},
     slack::{APP_TOKEN, BOT_TOKEN, Fault, TICKET},
@@ -55,6 +55,24 @@ async fn outage_of_slack_is_reported_and_does_not_affect_the_gate() {
     slack.recover();
     slack.until_connections(1).await;
     until_page(admin, |page| page[FAILING] == 0.0).await;
+}
+
+#[tokio::test]
+async fn disconnect_is_an_outage_despite_the_next_connection_unless_it_is_routine() {
+    let mut site = Site::new().await;
+    let admin = site.server.admin().await;
+    let id = site.request(delete_workspace("w1")).await;
+
+    for (reason, failing) in
+        [("warning", 0.0), ("refresh_requested", 0.0), ("too_many_websockets", 1.0)]
+    {
+        site.slack.disconnect(reason);
+
+        // The new connection has been greeted once it handles a press.
+        site.review(ALICE, &id).await;
+        assert_eq!(numbers(admin).await[FAILING], failing, "{reason}");
+    }
+    site.server.logs("with the reason too_many_websockets").await;
 }
 
 #[tokio::test]

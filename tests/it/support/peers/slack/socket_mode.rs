@@ -84,8 +84,12 @@ impl Slack {
 
     /// Asks every server for a new connection, as Slack does every few hours.
     pub fn refresh_connections(&self) {
+        self.disconnect("refresh_requested");
+    }
+
+    pub fn disconnect(&self, reason: &str) {
         for connection in self.workspace().socket_mode.connections.drain(..) {
-            drop(connection.send(json!({"type": "disconnect", "reason": "refresh_requested"})));
+            drop(connection.send(json!({"type": "disconnect", "reason": reason})));
         }
     }
 
