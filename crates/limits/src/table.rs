@@ -141,6 +141,8 @@ limits! { |server|
     Exports "exports": Refuse, 2, UNLIMITED;
     /// The bytes of unread pages. Beyond the limit, the largest user's connections are closed.
     PageMemory "page_memory": Degrade, UNLIMITED, 32 * 1024 * 1024;
+    /// Slack allows about as many lookups of users in a minute, so more could not succeed.
+    SlackPresses "slack_presses": Refuse, UNLIMITED, 100;
 
     /// Lists and streams leave four connections free, so that they cannot delay a decision.
     ReadConnections "read_connections":

@@ -17,7 +17,11 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use approval_runtime::telemetry::outage::{Outage, failing};
-use approval_service::{extension::auth::SlackUsers, rpc::ApprovalService, urls::PublicUrl};
+use approval_service::{
+    extension::{auth::SlackUsers, limits::Limit},
+    rpc::ApprovalService,
+    urls::PublicUrl,
+};
 use approval_slack_api::{ApiError, Team, WebApi};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use serde_json::json;
@@ -52,9 +56,6 @@ const ROUTINE_DISCONNECTS: [&str; 2] = ["warning", "refresh_requested"];
 /// After any other reason, the outage lasts this long. Slack greets a new connection before it
 /// closes that or another server's, so the alert would otherwise never fire.
 const DISCONNECT_OUTAGE: Duration = Duration::from_mins(10);
-
-/// Slack allows about as many lookups of users in a minute, so more could not succeed.
-const MAX_CONCURRENT_PRESSES: usize = 100;
 
 /// Handles presses until the server shuts down. Then it closes the connection, so that Slack uses
 /// another server's, and finishes the presses in progress.
@@ -146,16 +147,25 @@ impl Listener {
                 }
                 Envelope::Interactive { envelope_id, payload } => {
                     while self.presses.try_join_next().is_some() {}
-                    if self.presses.len() >= MAX_CONCURRENT_PRESSES {
+                    let presses = self.dialogs.service.limiter().total(Limit::SlackPresses);
+                    let permit = match presses.try_acquire() {
+                        Ok(permit) => permit,
                         // Without an acknowledgement, Slack tells the person to try again.
-                        continue;
-                    }
+                        Err(refusal) => {
+                            refusal.report(None);
+                            continue;
+                        }
+                    };
 
                     let press = Press::parse(&payload);
                     let response = press.as_ref().and_then(|one| self.dialogs.first_response(one));
                     socket.acknowledge(&envelope_id, response).await?;
                     if let Some(press) = press {
-                        self.presses.spawn(self.dialogs.clone().handle(press, team.clone()));
+                        let handling = self.dialogs.clone().handle(press, team.clone());
+                        self.presses.spawn(async move {
+                            handling.await;
+                            drop(permit);
+                        });
                     }
                 }
                 Envelope::Other { envelope_id } => socket.acknowledge(&envelope_id, None).await?,

@@ -106,7 +106,8 @@ async fn every_refusal_names_its_limit_in_the_error_the_metric_and_the_log() {
 
     for &limit in Limit::ALL {
         // `loop_of_stops_and_resumes_cannot_outrun_the_sweeps` reaches the limit on resumed stops.
-        if !limit.can_refuse() || limit == Limit::ResumedStops {
+        // `press_beyond_the_limit_is_counted_and_logged` reaches the one on presses.
+        if !limit.can_refuse() || matches!(limit, Limit::ResumedStops | Limit::SlackPresses) {
             continue;
         }
 

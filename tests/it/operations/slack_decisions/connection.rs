@@ -1,6 +1,7 @@
 //! The connection to Slack, through refreshes, outages and restarts.
 
 use approval_client::proto::ApprovalState;
+use futures_util::future::join_all;
 
 use super::*;
 use crate::{
@@ -73,6 +74,25 @@ async fn disconnect_is_an_outage_despite_the_next_connection_unless_it_is_routin
         assert_eq!(numbers(admin).await[FAILING], failing, "{reason}");
     }
     site.server.logs("with the reason too_many_websockets").await;
+}
+
+#[tokio::test]
+async fn press_beyond_the_limit_is_counted_and_logged() {
+    let mut site = Site::new().await;
+    let admin = site.server.admin().await;
+    let dialog = site.review(ALICE, &site.request(delete_workspace("w1")).await).await;
+    site.slack.fail("users.info", Fault::Hang);
+
+    let press = dialog.press("approve", "");
+    let presses = join_all((0..101).map(|_| site.slack.deliver("interactive", press.clone())));
+    tokio::select! {
+        _ = presses => panic!("every press was acknowledged"),
+        _ = site.server.logs("slack_presses") => {}
+    }
+
+    let refused =
+        numbers(admin).await.into_iter().filter(|(name, _)| name.contains("slack_presses"));
+    assert!(refused.map(|(_, count)| count).sum::<f64>() >= 1.0);
 }
 
 #[tokio::test]
