@@ -87,7 +87,7 @@ impl Endpoint {
     }
 
     /// Whether the endpoint wants this kind of event. Some kinds are only for webhooks.
-    fn selects_kind(&self, kind: EventKind) -> bool {
+    pub(super) fn selects_kind(&self, kind: EventKind) -> bool {
         let suits_receiver = match self.receiver {
             Receiver::Webhook(_) => true,
             Receiver::People(_) => kind.is_notifiable(),

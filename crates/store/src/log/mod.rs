@@ -33,6 +33,7 @@ pub mod events;
 pub mod history;
 pub mod loss;
 pub mod retention;
+pub mod skim;
 pub mod tails;
 pub mod verification;
 pub mod wakeup;

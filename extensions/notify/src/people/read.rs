@@ -49,6 +49,8 @@ pub(super) struct Reader<'a> {
     positions: HashMap<Namespace, Position>,
     /// The logs that the last read did not finish, in the order of their next turns.
     unread: VecDeque<(Namespace, Position)>,
+    /// The logs whose last read found at least a page of events that may need no message.
+    busy: HashSet<Namespace>,
     /// One for each unsent request.
     drafts: HashMap<Uuid, Draft>,
     /// The approvals whose rows may lack an event that was read.
@@ -94,6 +96,7 @@ impl<'a> Reader<'a> {
             channel,
             positions: HashMap::new(),
             unread: VecDeque::new(),
+            busy: HashSet::new(),
             drafts: HashMap::new(),
             changed: HashSet::new(),
             outdated: Vec::new(),
@@ -179,12 +182,43 @@ impl<'a> Reader<'a> {
         {
             let count = self.unread.len().min(usize::from(MAX_READ_SIZE));
             first_turns = first_turns.saturating_sub(count);
-            let batch = self.unread.drain(..count).collect();
+            let mut batch: Vec<_> = self.unread.drain(..count).collect();
+            for (namespace, after) in &mut batch {
+                if Instant::now() < deadline && self.busy.remove(namespace) {
+                    *after = self.skim(state, namespace, *after).await?;
+                }
+            }
             self.read_pages(state, batch).await?;
         }
 
         state.backlogs = self.unread.iter().map(|(log, _)| log.clone()).collect();
         Ok(())
+    }
+
+    /// Passes over the next events that need no message, and returns the position after them.
+    async fn skim(
+        &mut self,
+        state: &mut State,
+        namespace: &Namespace,
+        after: Position,
+    ) -> Result<Position, Error> {
+        // Only the whole event says whether a cancellation has decided its request.
+        let mut unwanted = EventKind::ALL.to_vec();
+        unwanted.retain(|kind| {
+            *kind != EventKind::Cancelled && !self.worker.endpoint.selects_kind(*kind)
+        });
+        let events = self.worker.store.skim_events(namespace, after, &unwanted).await?;
+
+        for event in events.iter().filter(|event| event.state != approval::State::Pending) {
+            state.end_request(event.approval_id, is_verdict(event.kind));
+            if self.channel.tracks_messages() {
+                self.changed.insert((namespace.clone(), event.approval_id));
+            }
+        }
+        if events.len() >= usize::from(MAX_READ_SIZE) {
+            self.busy.insert(namespace.clone());
+        }
+        Ok(events.last().map_or(after, |event| event.position))
     }
 
     async fn read_pages(
@@ -197,6 +231,7 @@ impl<'a> Reader<'a> {
 
         for ((namespace, after), tail) in batch.into_iter().zip(tails) {
             let erasures = tail.log.erasures;
+            let head = tail.log.head;
             let page = match self.worker.page(&namespace, after, tail) {
                 Ok(page) => page,
                 // The next sweep retries it.
@@ -209,6 +244,12 @@ impl<'a> Reader<'a> {
             self.add_page(state, &namespace, erasures, &page.events).await?;
             let end = page.events.last().map_or(page.start, LoggedEvent::position);
             self.positions.insert(namespace.clone(), end);
+            let mut approvals = page.events.iter().filter_map(LoggedEvent::approval_event);
+            if head - end.revision >= i64::from(MAX_READ_SIZE)
+                && approvals.any(|event| event.approval.state() != approval::State::Pending)
+            {
+                self.busy.insert(namespace.clone());
+            }
             if page.has_more {
                 self.unread.push_back((namespace, end));
             }
@@ -282,7 +323,7 @@ impl<'a> Reader<'a> {
         let approval = &event.approval;
         let id = approval.id();
         if approval.state() != approval::State::Pending {
-            let was_decided = matches!(event.kind, EventKind::Approved | EventKind::Denied)
+            let was_decided = is_verdict(event.kind)
                 || matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
             state.end_request(id, was_decided);
             selection.events.retain(|(earlier, _)| {
@@ -415,4 +456,8 @@ impl<'a> Reader<'a> {
         let oldest = requests.chain(state.stops.oldest_event_time()).min();
         self.worker.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
     }
+}
+
+fn is_verdict(kind: EventKind) -> bool {
+    matches!(kind, EventKind::Approved | EventKind::Denied)
 }

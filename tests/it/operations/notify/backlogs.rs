@@ -7,6 +7,7 @@ use futures_util::future::{join_all, try_join_all};
 
 use super::Receiver;
 use crate::{
+    announcements::Announcer,
     edit::Edit,
     fixture::Fixture,
     harness::id,
@@ -110,4 +111,38 @@ async fn severe_request_overtakes_the_backlog_of_its_own_namespace() {
     let server = ServerBuilder::new(&backlog.relay.url).policy(&policy);
     let _notifier = server.notify(&backlog.endpoint.config, DELAYS).start().await;
     backlog.assert_next_message_has("high severity").await;
+}
+
+#[tokio::test]
+async fn skimming_a_backlog_loses_no_request_no_stop_and_no_follow_up() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let mut team = Announcer::new(&endpoint.config, SHORT_DELAYS).await;
+    let announced = team.announce("announced").await;
+    chat.received();
+    team.drain().await;
+
+    for round in 0..6 {
+        let workspaces: Vec<String> = (0..40).map(|number| format!("gone{number}")).collect();
+        let calls =
+            workspaces.iter().map(|name| team.backend.require_pending_id(name, "delete_workspace"));
+        let ids = join_all(calls).await;
+        try_join_all(ids.iter().map(|id| team.backend.withdraw(id))).await.unwrap();
+        match round {
+            1 => drop(team.alice.deny(&announced).await),
+            2 => drop(team.backend.require_pending_id("waiting", "delete_workspace").await),
+            4 => drop(team.alice.stop("", "some-agent").await.unwrap()),
+            _ => {}
+        }
+    }
+    team.start().await;
+    team.until_settled().await;
+
+    let texts: String = chat.received().iter().map(|one| one.json()["text"].to_string()).collect();
+    for words in
+        ["some-agent", "requested: Delete workspace waiting", "Denied: Delete workspace announced"]
+    {
+        assert!(texts.contains(words), "{words} is not in {texts}");
+    }
+    assert!(!texts.contains("gone"), "{texts}");
 }

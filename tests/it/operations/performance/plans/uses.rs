@@ -210,6 +210,8 @@ async fn announcements(store: &Store, id: uuid::Uuid) {
     deliveries.advance_announcements(&lease, &keys).await.unwrap();
     deliveries.advance_all_announcements(&lease).await.unwrap();
     assert_eq!(deliveries.posts(&lease, &keys).await.unwrap().len(), 1);
+    let start = approval_store::log::Position { revision: 1, tag: 0 };
+    deliveries.skim_events(&keys[0].0, start, &[]).await.unwrap();
     deliveries.needed_notifications(&lease).await.unwrap();
 
     let outdated = deliveries.outdated_announcements(&lease, None).await.unwrap();
