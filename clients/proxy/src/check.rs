@@ -209,9 +209,7 @@ impl Checker {
             Some(Answer::Reject(response) | Answer::OutcomeUnknown(response)) => {
                 Err(response.into())
             }
-            Some(Answer::Wait(_) | Answer::NeedsBody(_)) | None => {
-                Err(Rejection::unavailable(INVALID_ANSWER))
-            }
+            Some(Answer::Wait(_) | Answer::NeedsBody(_)) | None => Err(Rejection::invalid_answer()),
         }
     }
 
@@ -304,8 +302,6 @@ impl Checker {
     }
 }
 
-pub(super) const INVALID_ANSWER: &str = "the authority gave no valid answer";
-
 type Called = Result<CheckHttpRequestResponse, Error>;
 
 /// `None` after an error, or if this version does not know the answer.
@@ -330,7 +326,7 @@ fn read(response: CheckHttpRequestResponse) -> Checked {
         // These answer only a check that consumes nothing, or that lacks the body.
         Some(Answer::Ready(_) | Answer::NeedsBody(_)) | None => None,
     };
-    checked.unwrap_or_else(|| Checked::Rejected(Rejection::unavailable(INVALID_ANSWER)))
+    checked.unwrap_or_else(|| Checked::Rejected(Rejection::invalid_answer()))
 }
 
 fn read_forward(mut changes: Forward) -> Option<Checked> {

@@ -78,6 +78,10 @@ impl Rejection {
         rejection
     }
 
+    pub(super) fn invalid_answer() -> Self {
+        Self::unavailable("the authority gave no valid answer")
+    }
+
     pub(super) fn backend_failed() -> Self {
         let reason = "the backend sent no valid response";
         let message = format!("The request may have been executed, but {reason}.");

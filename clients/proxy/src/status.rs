@@ -1,6 +1,6 @@
 //! The status URL of a held request: `GET /_approvals/NAMESPACE/ID?wait=SECONDS`.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use approval_api::{
     ext_authz::{MAX_STATUS_WAIT, RejectionKind, STATUS_HEADER},
@@ -11,23 +11,16 @@ use approval_client::proto::{
 };
 use http::{
     HeaderValue, Method, Response, StatusCode,
-    header::{CACHE_CONTROL, CONTENT_TYPE, HOST},
+    header::{CONTENT_TYPE, HOST},
     request::Parts,
     uri::{Authority, PathAndQuery},
 };
-use http_body_util::{Either, Full};
+use http_body_util::Full;
 use serde_json::json;
-use tokio::time::{Instant, sleep_until};
 use tonic::codegen::Bytes;
 use uuid::Uuid;
 
-use super::{
-    check::{INVALID_ANSWER, WAIT_RETRY_DELAY},
-    gateway::{Exchange, Gateway, Reply},
-    headers::FORWARDED_HOST,
-    record,
-    rejection::Rejection,
-};
+use super::{headers::FORWARDED_HOST, rejection::Rejection};
 
 /// No request below this path reaches the backend.
 const RESERVED_PATH: &str = "/_approvals";
@@ -60,7 +53,7 @@ fn is_plain_host(host: &str) -> bool {
 pub(super) struct StatusQuery {
     pub(super) namespace: Namespace,
     pub(super) id: Uuid,
-    wait: Duration,
+    pub(super) wait: Duration,
 }
 
 impl StatusQuery {
@@ -89,7 +82,7 @@ impl StatusQuery {
         Ok(Self { namespace, id, wait: Duration::from_secs(seconds).min(MAX_STATUS_WAIT) })
     }
 
-    fn response(
+    pub(super) fn response(
         &self,
         answer: GetHttpRequestStatusResponse,
     ) -> Result<Response<Full<Bytes>>, Rejection> {
@@ -100,7 +93,7 @@ impl StatusQuery {
             Status::Denied => RejectionKind::Denied.label(),
             Status::ChangeRequested => "change_requested",
             Status::Closed => "closed",
-            Status::Unspecified => return Err(Rejection::unavailable(INVALID_ANSWER)),
+            Status::Unspecified => return Err(Rejection::invalid_answer()),
         };
         let mut body = json!({
             "approval_status": label,
@@ -115,69 +108,6 @@ impl StatusQuery {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         response.headers_mut().insert(STATUS_HEADER, HeaderValue::from_static(label));
         Ok(response)
-    }
-}
-
-impl Gateway {
-    /// Answers a request for a status URL. It never reaches the backend.
-    pub(super) async fn serve_status(
-        self: &Arc<Self>,
-        mut exchange: Exchange,
-        query: Result<StatusQuery, Rejection>,
-    ) -> Reply {
-        let response = async {
-            let query = query?;
-            let status = self.unless_abandoned(&exchange, self.status(&exchange, &query)).await?;
-            Ok((query.id, query.response(status)?))
-        };
-        let mut reply = match response.await {
-            Ok((approval, response)) => {
-                exchange.request.body.discard();
-                exchange.record.outcome = record::STATUS.into();
-                exchange.record.status = Some(response.status());
-                exchange.record.approval = Some(approval);
-                response.map(Either::Right)
-            }
-            Err(rejection) => exchange.reject(rejection),
-        };
-        reply.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        reply
-    }
-
-    /// Asks until the request is no longer pending, or the wait is over.
-    async fn status(
-        self: &Arc<Self>,
-        Exchange { request, client, .. }: &Exchange,
-        query: &StatusQuery,
-    ) -> Result<GetHttpRequestStatusResponse, Rejection> {
-        let until = Instant::now() + query.wait;
-        // In its own task, so that a client's resets don't reach the shared connection at once.
-        let first = self.tasks.spawn({
-            let gateway = self.clone();
-            let query = query.clone();
-            let user = request.user.clone();
-            let busy = client.busy();
-            async move {
-                let _busy = busy;
-                gateway.checker.status(&query, &user, Duration::ZERO).await
-            }
-        });
-        let mut answer = first.await.map_err(|_| Rejection::unavailable("the check failed"))?;
-
-        let mut next_call = Instant::now();
-        loop {
-            let may_change = match &answer {
-                Ok(answer) => answer.status() == Status::Pending,
-                Err(rejection) => rejection.is(RejectionKind::Unavailable),
-            };
-            if !may_change || Instant::now() >= until {
-                return answer;
-            }
-            sleep_until(next_call.min(until)).await;
-            next_call = Instant::now() + WAIT_RETRY_DELAY;
-            let wait = until.saturating_duration_since(Instant::now());
-            answer = self.checker.status(query, &request.user, wait).await;
-        }
     }
 }
 

@@ -48,7 +48,7 @@ impl Ask {
     }
 
     /// Whether the sender has set an `Idempotency-Key` that the gate gets.
-    pub(super) fn has_sender_key(&self) -> bool {
+    fn has_sender_key(&self) -> bool {
         self.call.key.is_some() && !self.has_proxy_key
     }
 
@@ -88,7 +88,17 @@ impl AuthorizationService {
         // the request.
         let request = if ask.waiting.is_enabled() { counted.take() } else { None };
         let mut guard = CountOnDrop { traffic: &self.traffic, request };
-        let answer = wait::ask_gate(&self.approvals, deadline, slot, caller.clone(), &ask).await;
+        let key = wait::key_source(ask.has_sender_key());
+        let answer = wait::ask_gate(
+            &self.approvals,
+            deadline,
+            slot,
+            caller.clone(),
+            ask.waiting,
+            &ask.call,
+            key,
+        )
+        .await;
         let request = guard.request.take().or(counted.take());
 
         // If the proxy waits, its last check counts the request.

@@ -19,7 +19,7 @@ use approval_service::{
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::{ask::Ask, response::Rejection};
+use super::response::Rejection;
 
 /// How a check treats the `wait` of its route.
 #[derive(Clone, Copy)]
@@ -65,14 +65,16 @@ pub(super) async fn ask_gate(
     deadline: Option<Duration>,
     slot: &Arc<CallSlot>,
     caller: Caller,
-    ask: &Ask,
+    waiting: Waiting,
+    call: &ParsedRequire,
+    key: KeySource,
 ) -> Result<GateAnswer, Error> {
-    match ask.waiting {
+    match waiting {
         Waiting::InOneCheck(wait) => {
-            ask_in_one_check(approvals, wait, deadline, slot, caller, ask).await
+            ask_in_one_check(approvals, wait, deadline, slot, caller, call, key).await
         }
         Waiting::InSeparateChecks(wait) => {
-            ask_in_separate_checks(approvals, wait, deadline, slot, caller, ask.call.clone()).await
+            ask_in_separate_checks(approvals, wait, deadline, slot, caller, call.clone()).await
         }
     }
 }
@@ -83,9 +85,9 @@ async fn ask_in_one_check(
     deadline: Option<Duration>,
     slot: &Arc<CallSlot>,
     caller: Caller,
-    ask: &Ask,
+    call: &ParsedRequire,
+    key: KeySource,
 ) -> Result<GateAnswer, Error> {
-    let call = &ask.call;
     let wait = wait.within(deadline);
     // A proxy that names an approval, or asks not to consume one, does its own waiting.
     if wait.is_zero() || call.consumes != Consumes::Any {
@@ -111,9 +113,7 @@ async fn ask_in_one_check(
         let named = ParsedRequire { consumes: Consumes::Only(id), wait, ..call.clone() };
         // `wait` already ends before the deadline.
         match approvals.ask_gate(None, slot, caller.clone(), named).await {
-            Err(error)
-                if request_end(&error).should_ask_again(key_source(ask.has_sender_key())) =>
-            {
+            Err(error) if request_end(&error).should_ask_again(key) => {
                 tracing::info!(approval = %id, "{}", ask_again::NOTICE);
             }
             answer => return answer,

@@ -12,9 +12,11 @@ use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 use super::{
     backlog::MAX_LINE_BYTES,
     check::not_executed,
-    held_tasks::{self, Fingerprint, TaskRequest},
+    connection::ToServer,
+    held_tasks::{Fingerprint, TaskRequest},
     log,
-    session::{Session, ToServer},
+    session::Session,
+    task_extension,
 };
 
 /// JSON-RPC 2.0, section 5.1.
@@ -94,7 +96,7 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
             if !envelope.id.is_null()
                 && let Some(request) = &envelope.task_request =>
         {
-            session.answer_task_request(envelope.id.clone(), request, envelope.supports_tasks);
+            session.held_tasks.answer(envelope.id.clone(), request, envelope.supports_tasks);
         }
         Ok(StdioMessage::Answer) => {
             let line = match session.backlog.reserve_checked(&line) {
@@ -117,7 +119,7 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
                 session.cancel(id);
             }
             if envelope.is_discovery {
-                session.interceptor.expect_discovery(&envelope.id);
+                session.connection.interceptor.expect_discovery(&envelope.id);
             }
             match session.backlog.reserve_unchecked(&line) {
                 // If the server is gone, this process is about to exit.
@@ -166,7 +168,7 @@ impl Envelope {
 
         let mut envelope = Self { id: id.unwrap_or_default(), is_response, ..Self::default() };
         envelope.supports_tasks =
-            params.get("_meta").is_some_and(|meta| held_tasks::is_declared(meta));
+            params.get("_meta").is_some_and(|meta| task_extension::is_declared(meta));
         match method.as_deref().unwrap_or_default() {
             "notifications/cancelled" => {
                 envelope.cancels = params.get("requestId").and_then(|id| Self::parse_id(id));
@@ -194,7 +196,7 @@ impl Envelope {
                 let _ = to_server.send(room.fill(line));
             }
         } else {
-            session.respond(response);
+            session.connection.respond(response);
         }
     }
 }

@@ -12,7 +12,10 @@ use tempfile::SpooledTempFile;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::{held_tasks, server_output::Response, session::key};
+use super::{
+    response::{Response, key},
+    task_extension,
+};
 
 /// The longest response that a task keeps.
 pub(super) const MAX_RESULT_BYTES: usize = 4 * 1024 * 1024;
@@ -81,7 +84,7 @@ impl Interceptor {
     pub(super) fn amend(&self, id: &Value, line: &mut HeldLine) -> io::Result<()> {
         let is_discovery = self.state.lock().discoveries.remove(&key(id));
         if is_discovery
-            && let Some(amended) = line.text()?.as_deref().and_then(held_tasks::advertise)
+            && let Some(amended) = line.text()?.as_deref().and_then(task_extension::advertise)
         {
             *line = HeldLine::new();
             line.file.write_all(amended.as_bytes())?;

@@ -44,12 +44,16 @@ use crate::{
 mod backlog;
 mod check;
 mod client_input;
+mod connection;
 mod held_tasks;
 mod intercept;
+mod json_fields;
 mod permit;
+mod response;
 mod schemas;
 mod server_output;
 mod session;
+mod task_extension;
 mod tasks;
 
 /// How long the server's output is still copied after its exit. A process that it has left behind
@@ -122,7 +126,7 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
         let _ = server_output::copy(
             output,
             || io::stdout().lock(),
-            &observer.interceptor,
+            &observer.connection.interceptor,
             |seen| observer.observe(seen),
         );
         observer.close();

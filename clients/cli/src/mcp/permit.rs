@@ -6,7 +6,7 @@ use approval_api::{ask_again, names::Text};
 use approval_core::approval::gate::Consumes;
 use serde_json::Value;
 use tokio::{
-    sync::MutexGuard,
+    sync::{Mutex, MutexGuard},
     time::{Instant, sleep_until, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -14,9 +14,8 @@ use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::{
-    check::{ApprovalName, Checked},
+    check::{ApprovalName, Checked, Checker},
     log,
-    session::Session,
 };
 
 /// The longest wait of one check. A longer wait takes several checks.
@@ -91,7 +90,20 @@ pub(super) enum NoPermit {
     NotYet(String),
 }
 
-impl Session {
+pub(super) struct Permits {
+    pub(super) checker: Checker,
+    /// Held from the consumption of an approval to the call's response. The client sent these calls
+    /// at different times, and servers lose writes if they arrive together.
+    turn: Mutex<()>,
+    /// Aborts all waits.
+    closed: CancellationToken,
+}
+
+impl Permits {
+    pub(super) fn new(checker: Checker, closed: CancellationToken) -> Self {
+        Self { checker, turn: Mutex::default(), closed }
+    }
+
     pub(super) async fn check(&self, call: &Call, consumes: Consumes, wait: Duration) -> Checked {
         self.checker.check(&call.line, call.warning.as_ref(), consumes, call.request_id, wait).await
     }

@@ -18,7 +18,7 @@ use serde_json::{Value, value::RawValue};
 use super::{
     check::Report,
     intercept::{HeldLine, Interceptor},
-    schemas::Tool,
+    response::Response,
     tasks::TaskEvent,
 };
 
@@ -31,17 +31,6 @@ const TASK_NOTIFICATION: &str = "notifications/tasks";
 
 const INVALID_RESPONSE: &str = "the server's response is invalid";
 pub(super) const UNFINISHED: &str = "the tool has not finished";
-
-/// The relevant parts of a server response.
-pub(super) struct Response {
-    /// Null for the notification that a task has ended.
-    pub(super) id: Value,
-    /// The result of the operation, if the request was a tool call.
-    pub(super) report: Report,
-    /// The tools, if the request was `tools/list`.
-    pub(super) tools: Vec<Tool>,
-    pub(super) task: Option<TaskEvent>,
-}
 
 /// The fields of a message that matter, as far as it was parsed. Their values are interpreted only
 /// afterwards, so that an unexpected one cannot hide the id.

@@ -33,15 +33,17 @@ use super::{
     upstream::{Failure, Upstream},
 };
 
+mod status_url;
+
 /// Ends a loop, as between two authorities with different databases behind one address.
 const MAX_LOST_REQUESTS: u32 = 5;
 
 pub(super) type ReplyBody = Either<ResponseBody, Full<Bytes>>;
-pub(super) type Reply = Response<ReplyBody>;
+type Reply = Response<ReplyBody>;
 
 pub(super) struct Gateway {
     pub(super) rules: Rules,
-    pub(super) checker: Checker,
+    checker: Checker,
     upstream: Upstream,
     /// Reserved before a check, so that no approval is spent on a request that cannot be sent.
     backend_capacity: Arc<Semaphore>,
@@ -55,10 +57,10 @@ pub(super) struct Gateway {
 }
 
 /// A request in progress.
-pub(super) struct Exchange {
-    pub(super) request: Prepared,
-    pub(super) record: RequestRecord,
-    pub(super) client: Client,
+struct Exchange {
+    request: Prepared,
+    record: RequestRecord,
+    client: Client,
     /// A check that outlives its client still counts against the limit of connections.
     busy: Busy,
     /// How many of its requests for approval a failover or a restore has ended.
@@ -220,7 +222,7 @@ impl Gateway {
     }
 
     /// Waits for the authority while the client is connected, and its token is valid.
-    pub(super) async fn unless_abandoned<T>(
+    async fn unless_abandoned<T>(
         &self,
         exchange: &Exchange,
         waiting: impl Future<Output = Result<T, Rejection>>,
@@ -369,7 +371,7 @@ impl Exchange {
         Ok(Consumes::Any)
     }
 
-    pub(super) fn reject(self, rejection: Rejection) -> Reply {
+    fn reject(self, rejection: Rejection) -> Reply {
         self.request.body.discard();
         reject(self.record, rejection)
     }

@@ -1,62 +1,15 @@
-//! Reads and rewrites the messages of the extension for tasks. Values are copied as they were
-//! written, so no number loses a digit.
-
-use std::collections::BTreeMap;
+//! The messages between a task and the server.
 
 use approval_api::json;
 use serde_json::{Value, value::RawValue};
 
 use super::task::Ending;
-use crate::mcp::intercept::MAX_RESULT_BYTES;
-
-pub(super) const EXTENSION: &str = "io.modelcontextprotocol/tasks";
+use crate::mcp::{
+    intercept::MAX_RESULT_BYTES,
+    json_fields::{Fields, child, fields_of, object, with_field},
+};
 
 const PROTOCOL_PREFIX: &str = "io.modelcontextprotocol/";
-const CAPABILITIES_KEY: &str = "io.modelcontextprotocol/clientCapabilities";
-
-type Fields<'a> = BTreeMap<String, &'a RawValue>;
-
-fn fields_of(line: &[u8]) -> Option<Fields<'_>> {
-    json::members(serde_json::from_slice(line).ok()?)
-}
-
-fn child<'a>(fields: &Fields<'a>, name: &str) -> Option<Fields<'a>> {
-    json::members(fields.get(name)?)
-}
-
-fn object(fields: Fields<'_>) -> String {
-    json::object(fields.into_iter().map(|(name, value)| (name, value.get().to_owned())))
-}
-
-/// The object with one field set to JSON text.
-fn with_field(mut fields: Fields<'_>, name: &str, value: String) -> String {
-    fields.remove(name);
-    let others = fields.into_iter().map(|(name, value)| (name, value.get().to_owned()));
-    json::object(others.chain([(name.to_owned(), value)]))
-}
-
-/// Whether the `_meta` of a request declares the extension.
-pub(in crate::mcp) fn is_declared(meta: &RawValue) -> bool {
-    json::members(meta)
-        .and_then(|meta| child(&meta, CAPABILITIES_KEY))
-        .and_then(|capabilities| child(&capabilities, "extensions"))
-        .is_some_and(|extensions| child(&extensions, EXTENSION).is_some())
-}
-
-/// The response to `server/discover` with the extension. `None` if it needs no change.
-pub(in crate::mcp) fn advertise(line: &[u8]) -> Option<String> {
-    let response = fields_of(line)?;
-    let result = child(&response, "result")?;
-    let capabilities = child(&result, "capabilities")?;
-    let extensions = child(&capabilities, "extensions").unwrap_or_default();
-    if child(&extensions, EXTENSION).is_some() {
-        return None;
-    }
-
-    let extensions = with_field(extensions, EXTENSION, "{}".to_owned());
-    let capabilities = with_field(capabilities, "extensions", extensions);
-    Some(with_field(response, "result", with_field(result, "capabilities", capabilities)))
-}
 
 /// What the wrapper needs to send a call, and requests about it, in the client's name.
 pub(super) struct ServerCall {
@@ -152,23 +105,7 @@ pub(super) fn unknown_result(why: &str) -> Ending {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    #[test]
-    fn extension_is_added_beside_those_of_the_server() {
-        let line =
-            br#"{"id":1,"result":{"ttlMs":5,"capabilities":{"tools":{},"extensions":{"a":{}}}}}"#;
-
-        let amended = advertise(line).unwrap();
-
-        let capabilities = json!({ "tools": {}, "extensions": { "a": {}, EXTENSION: {} } });
-        let expected = json!({ "id": 1, "result": { "ttlMs": 5, "capabilities": capabilities } });
-        assert_eq!(serde_json::from_str::<Value>(&amended).unwrap(), expected);
-        assert_eq!(advertise(amended.as_bytes()), None);
-        assert_eq!(advertise(br#"{"id":1,"error":{"code":-32601}}"#), None);
-    }
 
     #[test]
     fn forwarded_call_loses_only_its_progress_token() {

@@ -14,15 +14,15 @@ use serde_json::{Value, json, value::RawValue};
 use tokio::time::timeout;
 use tonic::codegen::Bytes;
 
-pub(super) use self::messages::{advertise, is_declared};
 use self::{
-    messages::{EXTENSION, ServerCall},
+    messages::ServerCall,
     task::{ID_PREFIX, Task},
 };
 use super::{
     check::ApprovalName,
-    permit::{Call, Request},
-    session::{Session, ToServer},
+    connection::{Connection, ToServer},
+    permit::{Call, Permits, Request},
+    task_extension::EXTENSION,
 };
 
 mod messages;
@@ -81,18 +81,24 @@ impl TaskRequest {
     }
 }
 
-/// The tasks, by their id.
-#[derive(Default)]
-pub(super) struct HeldTasks(Mutex<HashMap<String, Arc<Task>>>);
+pub(super) struct HeldTasks {
+    by_id: Mutex<HashMap<String, Arc<Task>>>,
+    connection: Arc<Connection>,
+    permits: Arc<Permits>,
+}
 
 impl HeldTasks {
+    pub(super) fn new(connection: Arc<Connection>, permits: Arc<Permits>) -> Self {
+        Self { by_id: Mutex::default(), connection, permits }
+    }
+
     /// The open task of an identical call, or of a call that waits for the same approval.
     pub(super) fn find(
         &self,
         fingerprint: &Fingerprint,
         approval: Option<&ApprovalName>,
     ) -> Option<Arc<Task>> {
-        let tasks = self.0.lock();
+        let tasks = self.by_id.lock();
         let mut open = tasks.values().filter(|task| task.is_open());
         open.find(|task| {
             task.fingerprint == *fingerprint
@@ -100,24 +106,22 @@ impl HeldTasks {
         })
         .cloned()
     }
-}
 
-impl Session {
     /// The task for a call whose wait is over. `None` if it was never held, or there is no room.
-    pub(super) fn keep_as_task(
+    pub(super) fn keep(
         self: &Arc<Self>,
         mut call: Call,
         fingerprint: Fingerprint,
         to_server: &ToServer,
     ) -> Option<Arc<Task>> {
-        if matches!(call.request, Request::NotAsked) || self.closed.is_cancelled() {
+        if matches!(call.request, Request::NotAsked) || self.connection.closed.is_cancelled() {
             return None;
         }
-        if let Some(task) = self.held_tasks.find(&fingerprint, call.request.approval()) {
+        if let Some(task) = self.find(&fingerprint, call.request.approval()) {
             return Some(task);
         }
 
-        let mut tasks = self.held_tasks.0.lock();
+        let mut tasks = self.by_id.lock();
         if tasks.len() >= MAX_TASKS {
             return None;
         }
@@ -128,19 +132,19 @@ impl Session {
         task.follow(&call);
         tasks.insert(task.id.clone(), task.clone());
 
-        let session = self.clone();
+        let held = self.clone();
         let own = task.clone();
         // The server's stdin must be able to close while the task exists.
         let to_server = to_server.downgrade();
-        self.jobs.spawn(async move {
-            run::run(&session, &own, call, &server_call, &to_server).await;
-            session.held_tasks.0.lock().remove(&own.id);
+        self.connection.jobs.spawn(async move {
+            run::run(&held.connection, &held.permits, &own, call, &server_call, &to_server).await;
+            held.by_id.lock().remove(&own.id);
         });
         Some(task)
     }
 
-    pub(super) fn answer_task_request(
-        self: &Arc<Self>,
+    pub(super) fn answer(
+        &self,
         id: Value,
         TaskRequest { method, task_id }: &TaskRequest,
         supports_tasks: bool,
@@ -151,26 +155,27 @@ impl Session {
                 "message": format!("approvalctl: the request must declare {EXTENSION}"),
                 "data": { "requiredCapabilities": { "extensions": { EXTENSION: {} } } },
             });
-            return self.respond_with_error(id, error);
+            return self.connection.respond_with_error(id, error);
         }
-        let Some(task) = self.held_tasks.0.lock().get(task_id).cloned() else {
+        let Some(task) = self.by_id.lock().get(task_id).cloned() else {
             let message = "approvalctl: no such task. It has expired, or the wrapper was \
                 restarted. Check whether the call took effect before you repeat it.";
             return self
+                .connection
                 .respond_with_error(id, json!({ "code": INVALID_PARAMS, "message": message }));
         };
 
         let acknowledgement = json!({ "resultType": "complete" });
         match method {
-            Method::Get => self.respond_with(id, task.poll()),
+            Method::Get => self.connection.respond_with(id, task.poll()),
             // Our tasks ask no questions, and answers to unknown ones are ignored.
-            Method::Update => self.respond_with(id, acknowledgement),
+            Method::Update => self.connection.respond_with(id, acknowledgement),
             Method::Cancel => {
                 task.cancelled.cancel();
-                let session = self.clone();
-                self.jobs.spawn(async move {
+                let connection = self.connection.clone();
+                self.connection.jobs.spawn(async move {
                     let _ = timeout(WITHDRAWAL_TIMEOUT, task.until_no_longer_held()).await;
-                    session.respond_with(id, acknowledgement);
+                    connection.respond_with(id, acknowledgement);
                 });
             }
         }

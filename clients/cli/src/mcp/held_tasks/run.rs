@@ -16,10 +16,10 @@ use super::{
 };
 use crate::mcp::{
     check::Report,
+    connection::{CANCEL_GRACE, CANCELLED_WHILE_RUNNING, Connection, NEVER_SENT, SERVER_EXITED},
     intercept::Reply,
-    permit::{Call, MIN_CHECK_INTERVAL, NoPermit, Permit},
+    permit::{Call, MIN_CHECK_INTERVAL, NoPermit, Permit, Permits},
     server_output::UNFINISHED,
-    session::{CANCEL_GRACE, CANCELLED_WHILE_RUNNING, NEVER_SENT, SERVER_EXITED, Session},
     tasks::TaskEvent,
 };
 
@@ -37,25 +37,26 @@ type ToServer = WeakUnboundedSender<Bytes>;
 
 /// Returns when the task can be forgotten.
 pub(super) async fn run(
-    session: &Session,
+    connection: &Connection,
+    permits: &Permits,
     task: &Task,
     mut call: Call,
     server_call: &ServerCall,
     to_server: &ToServer,
 ) {
     let mut unwithdrawn = None;
-    match hold(session, task, &mut call).await {
+    match hold(permits, task, &mut call).await {
         Ok(Permit { approval, turn }) => {
-            let forwarded = Forwarded { session, task, call: server_call, to_server };
+            let forwarded = Forwarded { connection, task, call: server_call, to_server };
             let (ending, report) = forwarded.execute(turn).await;
             task.end(ending);
             if let Some(approval) = approval {
-                session.checker.report(approval, report).await;
+                permits.checker.report(approval, report).await;
             }
         }
         Err(_) if task.cancelled.is_cancelled() => {
             if let Some(approval) = call.request.approval()
-                && let Err(Error::Unavailable(_)) = session.checker.withdraw(approval).await
+                && let Err(Error::Unavailable(_)) = permits.checker.withdraw(approval).await
             {
                 unwithdrawn = Some(approval);
             }
@@ -69,39 +70,39 @@ pub(super) async fn run(
     let keep_result = async {
         while let Some(approval) = unwithdrawn {
             sleep(WITHDRAWAL_RETRY_DELAY).await;
-            if !matches!(session.checker.withdraw(approval).await, Err(Error::Unavailable(_))) {
+            if !matches!(permits.checker.withdraw(approval).await, Err(Error::Unavailable(_))) {
                 break;
             }
         }
         std::future::pending::<()>().await;
     };
-    session.closed.run_until_cancelled(timeout(RESULT_TTL, keep_result)).await;
+    connection.closed.run_until_cancelled(timeout(RESULT_TTL, keep_result)).await;
 }
 
 /// Checks the call after each poll, until it may pass. The error has the message of a refusal, or
 /// is `None` if the client has cancelled the task or gone.
 async fn hold<'a>(
-    session: &'a Session,
+    permits: &'a Permits,
     task: &Task,
     call: &mut Call,
 ) -> Result<Permit<'a>, Option<String>> {
-    while session.unless_abandoned(call, task.next_poll()).await == Some(true) {
+    while permits.unless_abandoned(call, task.next_poll()).await == Some(true) {
         // A poll shows that the client is there now, so its check waits for no decision.
         call.deadline = Instant::now();
-        let checked = session.unless_abandoned(call, session.follow(call)).await.ok_or(None)?;
-        match session.permit(call, checked).await {
+        let checked = permits.unless_abandoned(call, permits.follow(call)).await.ok_or(None)?;
+        match permits.permit(call, checked).await {
             Ok(permit) => return Ok(permit),
             Err(NoPermit::Refused(message)) => return Err(Some(message)),
             Err(NoPermit::NotYet(_)) => task.follow(call),
         }
-        session.unless_abandoned(call, sleep(MIN_CHECK_INTERVAL)).await;
+        permits.unless_abandoned(call, sleep(MIN_CHECK_INTERVAL)).await;
     }
     Err(None)
 }
 
 /// A task whose call may pass.
 struct Forwarded<'a> {
-    session: &'a Session,
+    connection: &'a Connection,
     task: &'a Task,
     call: &'a ServerCall,
     to_server: &'a ToServer,
@@ -109,8 +110,8 @@ struct Forwarded<'a> {
 
 impl Forwarded<'_> {
     async fn execute(&self, turn: Option<MutexGuard<'_, ()>>) -> (Ending, Report) {
-        let Self { session, task, .. } = self;
-        let is_abandoned = task.cancelled.is_cancelled() || session.closed.is_cancelled();
+        let Self { connection, task, .. } = self;
+        let is_abandoned = task.cancelled.is_cancelled() || connection.closed.is_cancelled();
         let sent = if is_abandoned { None } else { self.request("tools/call", &self.call.params) };
         let Some((id, mut reply)) = sent else {
             return (Ending::Cancelled(CANCELLED_EARLY), Report::failed(NEVER_SENT));
@@ -120,7 +121,7 @@ impl Forwarded<'_> {
         let Reply { response, line } = tokio::select! {
             biased;
             Ok(reply) = &mut reply => reply,
-            () = session.server_gone.cancelled() => return server_exited(SERVER_EXITED),
+            () = connection.server_gone.cancelled() => return server_exited(SERVER_EXITED),
             () = task.cancelled.cancelled() => {
                 let params = json!({ "requestId": id });
                 self.send(json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": params }).to_string());
@@ -153,7 +154,7 @@ impl Forwarded<'_> {
                 cancelled_late()
             }
             Some(ended) = self.poll_server_task(&params) => ended,
-            () = self.session.server_gone.cancelled() => server_exited(UNFINISHED),
+            () = self.connection.server_gone.cancelled() => server_exited(UNFINISHED),
         }
     }
 
@@ -187,7 +188,7 @@ impl Forwarded<'_> {
 
     /// Sends a request under a fresh id. `None` if the server's stdin is closed.
     fn request(&self, method: &str, params: &str) -> Option<(String, oneshot::Receiver<Reply>)> {
-        let (id, reply) = self.session.interceptor.expect_response();
+        let (id, reply) = self.connection.interceptor.expect_response();
         let line =
             format!(r#"{{"jsonrpc":"2.0","id":"{id}","method":"{method}","params":{params}}}"#);
         self.send(line).then_some((id, reply))
