@@ -1,13 +1,19 @@
 //! Held calls that the wrapper keeps as tasks.
 
-use std::fs;
+use std::{fs, process::Stdio};
 
 use approval_client::proto::{ApprovalState, OperationResult};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+use tokio::sync::mpsc;
 
 use super::{GatedTools, Peer, call, tasks::modern, text, wrapper};
-use crate::{edit::Edit, poll::until_some, relay::Relay};
+use crate::{
+    edit::Edit,
+    poll::until_some,
+    relay::Relay,
+    server::{log_of, until},
+};
 
 /// Appends each line to the file `$0`, and returns it. The test answers in the server's name: its
 /// line `{"id":…,"result":{}}` passes the wrapper, and is replaced by the file `$0.reply`.
@@ -20,6 +26,7 @@ done"#;
 struct Agent {
     peer: Peer,
     log: String,
+    wrapper_log: mpsc::UnboundedReceiver<String>,
     /// The messages that have reached the server, and that the test has not looked at.
     forwarded: Vec<Value>,
 }
@@ -32,8 +39,10 @@ impl Agent {
     fn through(authority: &str, tools: &GatedTools, log: &NamedTempFile) -> Self {
         let log = log.path().to_str().unwrap().to_owned();
         let server = ["sh", "-c", SERVER, &log];
-        let peer = Peer::start(wrapper(authority, &tools.token, &["--wait", "0s"], &server));
-        Self { peer, log, forwarded: Vec::new() }
+        let mut wrapper = wrapper(authority, &tools.token, &["--wait", "0s"], &server);
+        wrapper.stderr(Stdio::piped());
+        let mut peer = Peer::start(wrapper);
+        Self { wrapper_log: log_of(&mut peer.child), peer, log, forwarded: Vec::new() }
     }
 
     async fn response(&mut self) -> Value {
@@ -373,15 +382,21 @@ async fn task_asks_again_after_a_failover() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn outage_during_the_consumption_leaves_the_task_working_and_keeps_its_approval() {
+async fn outage_before_or_during_the_consumption_leaves_the_task_working_and_keeps_its_approval() {
     let tools = GatedTools::new().await;
     let log = NamedTempFile::new().unwrap();
     let relay = Relay::new(tools.server.address, Default::default()).await;
     let mut agent = Agent::through(&relay.address.to_string(), &tools, &log);
     let task = agent.write("a.txt").await;
     let approval = tools.alice.approve(&tools.pending("a.txt").await.id).await.id;
-    let block = tools.block_consumption().await;
+
+    relay.pause(true);
     agent.about("tasks/get", &task).await;
+    until(&mut agent.wrapper_log, "the authority is unavailable").await;
+    relay.pause(false);
+
+    let block = tools.block_consumption().await;
+    assert_eq!(agent.about("tasks/get", &task).await["result"]["status"], "working");
     tools.database.until_a_lock_is_waited_for().await;
 
     relay.pause(true);

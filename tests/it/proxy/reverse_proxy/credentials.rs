@@ -55,6 +55,9 @@ async fn only_the_backend_gets_its_credential() {
     ];
     let held = proxy.send(DELETE, &own, "").await;
     let approval = api.alice.approve(&held.id()).await;
+    let status = super::status_url::status_request(&held);
+    assert_eq!(proxy.send(&status, &[], "").await.status, 401);
+    assert_eq!(proxy.send(&status, &[BEARER], "").await.outcome(), "200 approved");
     let context = String::from_utf8_lossy(approval.context.as_ref().unwrap().as_encoded());
     assert!(context.contains("/workspaces/w1") && !context.contains("tenant"), "{context}");
 

@@ -4,7 +4,7 @@ use approval_client::proto;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 
 use super::{DELETE, RawBackend, ReverseProxyApi, read_to_close, read_until, request};
-use crate::proxy::envoy::HELD;
+use crate::{proxy::envoy::HELD, server::policy_text};
 
 /// The most that the proxy sends to the authority.
 const CHECKED_BYTES: usize = 256 * 1024;
@@ -239,4 +239,26 @@ async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
     assert_eq!(proxy.send("GET /a", &[], "").await.status, 200);
     assert_eq!(proxy.send("GET /broken", &[], "").await.status, 502);
     assert_eq!(api.backend.count(), 7);
+}
+
+#[tokio::test]
+async fn extensions_of_mcp_pass_beside_a_gated_tool() {
+    let tools = r#"
+        [backends.api.mcp]
+        path = "/mcp"
+        [[backends.api.tools]]
+        tool = "drop"
+        action = "delete_workspace"
+        workspace_id = "w1"
+"#;
+    let api = ReverseProxyApi::with(&(policy_text() + tools), "").await;
+    let proxy = api.proxy().await;
+
+    for (method, outcome) in [("skills/list", "200"), ("tasks/steer", "400 invalid")] {
+        let message = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}"}}"#);
+        let answer =
+            proxy.send("POST /mcp", &[("content-type", "application/json")], &message).await;
+        assert_eq!(answer.outcome(), outcome, "{answer:?}");
+    }
+    assert_eq!(api.backend.count(), 1);
 }

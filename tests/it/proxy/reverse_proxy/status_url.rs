@@ -23,7 +23,7 @@ pub(super) fn status_request(held: &Answer) -> String {
     format!("GET {}", url.strip_prefix("http://api").unwrap())
 }
 
-fn wait_in_background(proxy: &ReverseProxy, held: &Answer) -> JoinHandle<Answer> {
+pub(super) fn wait_in_background(proxy: &ReverseProxy, held: &Answer) -> JoinHandle<Answer> {
     let line = format!("{}?wait=50", status_request(held));
     let address = proxy.address;
     tokio::spawn(async move { send(address, &line, &[], "").await })

@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{DELETE, ReverseProxyApi, read_to_close, request};
+use super::{DELETE, ReverseProxyApi, read_to_close, request, status_url::wait_in_background};
 use crate::{
     certificates::{Authority, ending_in},
     envoy::{Envoy, Front},
@@ -20,8 +20,9 @@ use crate::{
     program::approvalctl,
     proxy::envoy::HELD,
     raw_http::{Answer, send},
+    relay::Relay,
     reverse_proxy::ReverseProxy,
-    server::{ServerBuilder, policy_text, start},
+    server::{ServerBuilder, policy_text, start, until},
 };
 
 const ROUTES: &str = r#"
@@ -292,6 +293,27 @@ async fn sender_reads_the_question_in_the_denial_and_when_it_repeats_the_request
         assert!(message.contains("asked for a change: \"Dump it first\". Change"), "{message}");
         assert!(!message.contains("Repeat the same request"), "{message}");
     }
+}
+
+#[tokio::test]
+async fn waiter_and_status_url_outlast_a_lost_connection_to_the_authority() {
+    let (api, admin) = gated_api().await;
+    let relay = Relay::new(api.server.address, Duration::ZERO).await;
+    let mut proxy = ReverseProxy::start(relay.address, api.backend.address).await;
+    let held = proxy.send("DELETE /brief/w2", &[], "").await;
+    let status = wait_in_background(&proxy, &held);
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 2).await;
+
+    relay.cut();
+    until(&mut proxy.log, "is failing").await;
+    for approval in api.alice.listed().await {
+        api.alice.approve(&approval.id).await;
+    }
+
+    assert_eq!(client.await.unwrap().status, 200);
+    assert_eq!(status.await.unwrap().outcome(), "200 approved");
+    assert_eq!(api.backend.count(), 1);
 }
 
 #[tokio::test]
