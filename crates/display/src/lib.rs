@@ -14,7 +14,7 @@ pub use self::{
     },
     outcome::{allows_retry, result, result_heading, was_stopped, why_cancelled},
     quorum::progress,
-    request::{reasons, title_names_user},
+    request::{reasons, title_line, title_names_user},
     status::{
         LATE_SECONDS, StatusLine, approvals, approvers, follow_up, is_approved_by,
         late_report_time, lifting, outcome_word, state, state_alone, state_with_expiry, state_word,

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{
-    escape::{Sentence, quoted},
+    escape::quoted,
     names::{OnBehalfOf, Principal},
 };
 use approval_core::approval::{EntryKind, EventKind, stop::is_everywhere};
@@ -258,7 +258,7 @@ async fn describe_effect(
     };
 
     let time = time.strftime("%F %T UTC");
-    Ok(format!("{time}  {what:17}  {id}  {namespace}: {}", Sentence(&title)))
+    Ok(format!("{time}  {what:17}  {id}  {namespace}: {}", display::title_line(&title)))
 }
 
 /// Whether a passkey can sign in, or an invitation can be used.

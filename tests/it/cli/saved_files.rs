@@ -151,7 +151,7 @@ async fn large_context_and_large_tool_call_are_refused_before_they_are_parsed() 
 
 #[tokio::test]
 async fn coloured_plan_gets_its_warning_under_a_title_with_an_emoji() {
-    let action = "[actions.apply]\ntitle = \"⚠\u{fe0f} Apply in {workspace}\"\nhighlight = [\"will be destroyed\"]\n";
+    let action = "[actions.apply]\ntitle = \"⚠\u{fe0f} 🧑\u{200d}💻 Apply in {workspace}\"\nhighlight = [\"will be destroyed\"]\n";
     let Fixture { server, backend, .. } = Fixture::with_policy(&(policy_text() + action)).await;
     let plan =
         "\x1b[1m  # db.old\x1b[0m will be \x1b[1m\x1b[31mdestroyed\x1b[0m\n  - name = \"old\"\n";
@@ -159,7 +159,7 @@ async fn coloured_plan_gets_its_warning_under_a_title_with_an_emoji() {
 
     let shown = Person::of("alice", server.address).runs(&["show", &id]).await.out;
 
-    assert!(shown.contains("⚠ Apply in w1"), "{shown}");
+    assert!(shown.contains("⚠ 🧑\u{200d}💻 Apply in w1"), "{shown}");
     assert!(shown.contains("\"will be destroyed\": 1"), "{shown}");
     assert!(shown.lines().any(|line| line.contains('!') && line.contains("db.old")), "{shown}");
     assert!(shown.contains(r"\u{1b}[31mdestroyed"), "{shown}");

@@ -416,7 +416,7 @@ fn budget_use(used: &BudgetUse) -> Vec<String> {
         record::context_json(used.context.as_ref()).unwrap_or_default()
     };
     vec![
-        format!("{style}{state:9}{style:#}  {TITLE}{}{TITLE:#}", Sentence(&used.title)),
+        format!("{style}{state:9}{style:#}  {TITLE}{}{TITLE:#}", display::title_line(&used.title)),
         format!(
             "requested {} by {}",
             times::date(used.use_time),

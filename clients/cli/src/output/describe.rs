@@ -4,7 +4,7 @@ use std::{collections::HashMap, fmt::Write, io, os::fd::AsFd};
 
 use approval_api::{
     digest::{Context, RequestHash},
-    escape::{Sentence, Visible, prose, quoted},
+    escape::{Visible, prose, quoted},
     names::{Action, WorkspaceId},
 };
 use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState, Eligibility, Notice};
@@ -175,8 +175,8 @@ pub(crate) fn after(separator: &str, text: &str) -> String {
 }
 
 /// The operation in the policy's words.
-pub fn title(approval: &Approval) -> Sentence<'_> {
-    Sentence(&approval.title)
+pub fn title(approval: &Approval) -> String {
+    display::title_line(&approval.title)
 }
 
 /// The title in bold, after the severity.

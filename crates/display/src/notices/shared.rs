@@ -2,10 +2,7 @@
 
 use std::collections::HashMap;
 
-use approval_api::{
-    escape::Sentence,
-    proto::{Approval, Notice, NoticeKind},
-};
+use approval_api::proto::{Approval, Notice, NoticeKind};
 
 use super::is_about_others;
 
@@ -25,7 +22,7 @@ impl SharedNotice<'_> {
         match self.request_count {
             1 => format!(
                 "This warning concerns 1 pending request in {workspace}: {}",
-                Sentence(&first.title)
+                crate::title_line(&first.title)
             ),
             count => format!("This warning concerns {count} pending requests in {workspace}."),
         }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use approval_api::{
-    escape::{Sentence, quoted},
+    escape::quoted,
     names::{Action, Namespace, OnBehalfOf, Principal, Tag, Text, WorkspaceId},
     proto::{self, BudgetUses, ListApprovalsRequest},
 };
@@ -125,7 +125,7 @@ async fn compare_history(
             }
             table.row([
                 short_id(record.id()).to_owned(),
-                Sentence(recorded.title).to_string(),
+                approval_display::title_line(recorded.title),
                 recorded.treatment.to_string(),
                 new.to_string(),
             ]);
