@@ -1,8 +1,8 @@
 //! Secrets in reasons and in direct contexts.
 
 use approval_client::proto::{
-    ApprovalState, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,
-    WithdrawApprovalRequest,
+    ApprovalState, DecideRequest, Decision, OperationResult, Outcome, ReportResultRequest,
+    RequireApprovalRequest, ResumeRequest, StopRequest, WithdrawApprovalRequest,
 };
 use serde_json::{Value, json};
 use tonic::Code;
@@ -122,6 +122,44 @@ async fn requesters_reasons_and_results_are_masked() {
         ..Default::default()
     };
     backend.approvals.clone().report_result(report).await.unwrap();
+    assert_password_is_not_stored(&database).await;
+}
+
+#[tokio::test]
+async fn approvers_reasons_are_masked() {
+    let Fixture { database, backend, alice, .. } = fixture().await;
+
+    let denied = backend.require_pending(delete_workspace("w1")).await.id;
+    let question = alice.ask_for_change(&denied, URL).await;
+    let approved = backend.require_pending(delete_workspace("w2")).await.id;
+    let verdict = DecideRequest {
+        approval_id: approved.clone(),
+        decision: Decision::Approve.into(),
+        reason: URL.to_owned(),
+        ..Default::default()
+    };
+    alice.approvals.clone().decide(verdict).await.unwrap();
+    let revoked = alice.revoke(&approved, URL).await.unwrap();
+
+    assert_eq!(question.verdicts[0].reason, "postgres://sam:***@db/shop");
+    assert_eq!(revoked.close_reason, "postgres://sam:***@db/shop");
+    assert_password_is_not_stored(&database).await;
+}
+
+#[tokio::test]
+async fn stop_with_a_secret_in_its_reason_works_and_is_masked() {
+    let Fixture { database, backend, alice, .. } = fixture().await;
+    // The masks make this reason longer than the limit.
+    let reason = format!("it has pushed DB_PASS=hunter2 {}", "DB_PW=a ".repeat(246));
+    let stop = StopRequest { workspace_id: "w1".to_owned(), reason, ..Default::default() };
+
+    let stop = alice.approvals.clone().stop(stop).await.unwrap().into_inner().stop.unwrap();
+    let refusal = backend.ask(delete_workspace("w1")).await.unwrap_err();
+    let resume = ResumeRequest { stop_id: stop.id, reason: URL.to_owned(), ..Default::default() };
+    alice.approvals.clone().resume(resume).await.unwrap();
+
+    assert!(stop.reason.starts_with("it has pushed DB_PASS=*** "), "{}", stop.reason);
+    assert!(refusal.message().contains("DB_PASS=***"), "{refusal:?}");
     assert_password_is_not_stored(&database).await;
 }
 

@@ -324,3 +324,16 @@ async fn required_group_is_not_shown_as_the_source_of_every_approver() {
     assert_eq!(code, Some(1));
     assert!(err.contains("each entry needs its own approver") && err.contains("binding"), "{err}");
 }
+
+#[tokio::test]
+async fn declared_list_gets_a_note_about_secrets_unless_it_is_stored_as_sent() {
+    let fields = "fields = { argv = 'list', name = 'string', options = 'object' }";
+
+    let (code, printed, _) =
+        check_text(format!("[actions.a]\n{fields}\nstored_as_sent = ['options']\n")).await;
+
+    assert_eq!(code, Some(0));
+    assert_eq!(printed.matches("still searched for secrets").count(), 1, "{printed}");
+    assert!(printed.contains(r#"set stored_as_sent = ["argv"]"#), "{printed}");
+    assert!(printed.contains("stored_as_sent: options"), "{printed}");
+}

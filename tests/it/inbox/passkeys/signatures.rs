@@ -42,7 +42,9 @@ impl PasskeyInbox {
     async fn approve(&self, phone: &mut Browser, id: &str) {
         phone.open(&self.url(&format!("/approvals/{id}"))).await;
         phone.run("await page.getByText('Add a note').click()").await;
-        phone.run("await page.getByLabel('not a condition').fill('the backup\\nis fine')").await;
+        // The passkey must sign the masked note, or no receipt would verify.
+        let note = "the backup\\nis fine, DB_PASS=hunter2";
+        phone.run(&format!("await page.getByLabel('not a condition').fill('{note}')")).await;
         phone.press("button", "Approve once").await;
         phone.see("You approved").await;
     }
@@ -99,6 +101,7 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
     maria.see("2 of 2 decisions recorded").await;
     site.approve(&mut noor, &id).await;
     assert_eq!(noor.text().await.matches("signed with a passkey").count(), 2);
+    noor.see("DB_PASS=***").await;
     assert_eq!(site.backend.require("w1", "drop_cluster").await.outcome(), Outcome::Approved);
     site.until_signed().await;
     let file = |name: &str| format!("{}/{name}", dir.path().display());
