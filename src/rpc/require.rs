@@ -24,7 +24,7 @@ use approval_core::{
 };
 use approval_engine::{
     attempt::Attempt,
-    auth::Caller,
+    auth::{Caller, permissions::Rpc},
     background::stops::{StopSubject, StoppedCall},
 };
 use approval_policy::Requirement;
@@ -99,7 +99,17 @@ async fn parse_and_answer(
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
     let certificate_expiry = caller.certificate().map(|certificate| certificate.not_after);
-    let answer = service.answer_within_deadline(deadline, &slot, caller, call).await?;
+    // Extensions don't do this, because their errors go on to somebody other than their caller.
+    let lister = caller.scope_for(Rpc::ListStops, &call.namespace);
+    let lister = lister.map(|_| (caller.calling(Rpc::ListStops), call.namespace.clone()));
+
+    let answer = match (service.answer_within_deadline(deadline, &slot, caller, call).await, lister)
+    {
+        (Err(error), Some((lister, namespace))) => {
+            return Err(Box::pin(service.with_stopper_alias(error, &lister, &namespace)).await);
+        }
+        (answer, _) => answer?,
+    };
     let certificate_has_expired =
         certificate_expiry.is_some_and(|expiry| expiry <= Timestamp::now());
     if certificate_has_expired && answer.has_open_approval() {

@@ -1,7 +1,9 @@
 //! The reads behind the pages about existing stops.
 
+use std::{slice, time::Duration};
+
 use approval_api::{
-    names::{Namespace, WorkspaceId},
+    names::{Alias, Namespace, WorkspaceId},
     proto,
 };
 use approval_core::{
@@ -11,6 +13,7 @@ use approval_core::{
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_store::approvals::listing::{BudgetUses, Page};
 use jiff::SignedDuration;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{resume_scope, visibility::StopVisibility};
@@ -23,6 +26,9 @@ const REVIEWED_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 const RUNS_PER_READ: usize = 50;
 const MAX_READS_PER_PAGE: usize = 20;
 
+/// How long a refused call waits for the name of the stop's creator.
+const ALIAS_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// A stop with its complete reason.
 pub struct StopDetails {
     pub id: Uuid,
@@ -33,6 +39,38 @@ pub struct StopDetails {
 }
 
 impl ApprovalService {
+    /// Names the creator of a stop in its error as the page does, if `lister` may list the stop.
+    /// Other errors, and those whose stop cannot be read in time, stay as they are.
+    pub(in crate::rpc) async fn with_stopper_alias(
+        &self,
+        mut error: Error,
+        lister: &Caller,
+        namespace: &Namespace,
+    ) -> Error {
+        if let Error::Stopped { id, by, .. } | Error::StoppedAfterUse { id, by, .. } = &mut error
+            && let Ok(Some(alias)) =
+                timeout(ALIAS_TIMEOUT, self.stopper_alias(*id, lister, namespace)).await
+        {
+            *by = approval_display::Actor::new(by, alias.as_str()).name_and_principal();
+        }
+        error
+    }
+
+    async fn stopper_alias(
+        &self,
+        id: Uuid,
+        lister: &Caller,
+        namespace: &Namespace,
+    ) -> Option<Alias> {
+        let store = self.store.of(lister);
+        let stop = store.stops_by_id(namespace, &[id]).await.ok()?.pop()?;
+        let stops = slice::from_ref(&stop);
+        let visibility =
+            StopVisibility::read_overlaps(&store, lister, namespace, stops).await.ok()?;
+        lister.check_again().ok()?;
+        if visibility.overlaps(&stop) { stop.stopped_by_alias } else { None }
+    }
+
     /// The stops with these ids that the caller may see, from the database and not from the cache.
     pub async fn stop_details(
         &self,

@@ -184,6 +184,26 @@ async fn stop_keeps_the_aliases_of_a_removed_person_also_after_a_move() {
 
     assert_calls_are_stopped(&backend, "leaf", "cj@corp.example").await;
     admin.put_workspace("leaf", "new").await.unwrap();
-    assert_calls_are_stopped(&backend, "leaf", "cj@corp.example").await;
+    let moved = backend.ask(for_person("cj@corp.example", delete_workspace("leaf"))).await;
+    assert_error(moved, Code::FailedPrecondition, "STOPPED");
     assert_calls_are_not_stopped(&backend, "leaf", "kim@corp.example").await;
+}
+
+#[tokio::test]
+async fn error_has_the_alias_of_the_stopper_only_for_a_caller_who_may_list_the_stop() {
+    let corp = Corp::new().await;
+    let server = corp.start_server().await;
+    let claims = json!({ "groups": ["approvers"], "email": "ann@corp.example" });
+    corp.caller(&server, "00u1", claims).await.stop("", "").await.unwrap();
+
+    for (groups, name) in [
+        (json!(["agents"]), "corp:00u1"),
+        (json!(["agents", "approvers"]), "ann@corp.example (corp:00u1)"),
+    ] {
+        let agent = corp.caller(&server, "00u2", json!({ "groups": groups })).await;
+
+        let error = agent.ask(delete_workspace("w1")).await.unwrap_err();
+
+        assert!(error.message().starts_with(&format!("stopped by {name}: ")), "{error:?}");
+    }
 }
