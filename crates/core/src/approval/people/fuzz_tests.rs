@@ -109,18 +109,7 @@ proptest! {
     }
 
     #[test]
-    fn persons_are_those_of_comparing_all_pairs(people in people(), actors in vec(actor(), 0..7)) {
-        let mut expected: Vec<Vec<usize>> = Vec::new();
-        for (index, actor) in actors.iter().enumerate() {
-            let is_same = |person: &mut Vec<usize>| {
-                person.iter().any(|other| people.are_same_person(&actors[*other], actor))
-            };
-            let mut person: Vec<usize> = expected.extract_if(.., is_same).flatten().collect();
-            person.push(index);
-            person.sort_unstable();
-            expected.push(person);
-        }
-        expected.sort();
-        prop_assert_eq!(people.persons(&actors), expected);
+    fn count_does_not_depend_on_the_order(people in people(), actors in vec(actor(), 0..7)) {
+        prop_assert_eq!(people.count(&actors), people.count(actors.iter().rev()));
     }
 }

@@ -4,15 +4,11 @@
 //! Quorums and the rule against self-approval count people. Everything else, such as roles and the
 //! right to withdraw a request, belongs to the principal.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::{Alias, OnBehalfOf, Principal};
 
 use self::{
-    disjoint_sets::DisjointSets,
     index::PeopleIndex,
     name::{Name, variants},
     words::Words,
@@ -22,7 +18,6 @@ pub use crate::model::actor::{Actor, ClaimedNames, Person};
 
 mod claimed_names;
 pub mod comparable;
-mod disjoint_sets;
 pub mod filter;
 mod index;
 mod name;
@@ -152,37 +147,20 @@ impl People {
         self.persons(actors).len()
     }
 
-    /// Groups actors by person, and returns the actor indices of each group.
+    /// Groups actors by person, and returns the actor indices of each group. It can compare all
+    /// pairs, so pass only about as many people as a quorum has.
     pub fn persons<'a>(&self, actors: impl IntoIterator<Item = &'a Actor>) -> Vec<Vec<usize>> {
         let actors: Vec<ResolvedActor> = actors.into_iter().map(|one| self.resolve(one)).collect();
-        // Joins all pairs for which `may_be` holds, without comparing each pair.
-        let mut persons = DisjointSets::new(actors.len());
-        let mut by_principal = HashMap::new();
-        let mut by_entry = HashMap::new();
-        let mut unlisted_by_name = HashMap::new();
+        let mut persons: Vec<Vec<usize>> = Vec::new();
         for (index, actor) in actors.iter().enumerate() {
-            persons.join(index, *by_principal.entry(&actor.actor.principal).or_insert(index));
-            for entry in &actor.listed {
-                persons.join(index, *by_entry.entry(entry).or_insert(index));
-            }
-            if actor.listed.is_empty() {
-                unlisted_by_name.extend(actor.names.iter().map(|name| (name, index)));
-            }
+            // One actor can show that several earlier ones are the same person.
+            let same =
+                persons.extract_if(.., |all| all.iter().any(|at| actor.may_be(&actors[*at])));
+            let person = same.flatten().chain([index]).collect();
+            persons.push(person);
         }
-        for (index, actor) in actors.iter().enumerate() {
-            for namesake in actor.names.iter().filter_map(|name| unlisted_by_name.get(name)) {
-                persons.join(index, *namesake);
-            }
-            // Claimed names have no single key: `sam` matches two addresses that differ. Only
-            // verdicts have such names, so there are few pairs.
-            if !actor.actor.claimed_names.is_empty() {
-                for (other, _) in actors.iter().enumerate().filter(|(_, other)| actor.may_be(other))
-                {
-                    persons.join(index, other);
-                }
-            }
-        }
-        persons.into_sets()
+        persons.sort_by_key(|person| person.iter().min().copied());
+        persons
     }
 
     /// Whether the policy lists the principal and the alias of an actor as different people. If so,

@@ -78,18 +78,14 @@ impl NameSet {
             || self.symbols.iter().any(|name| text.contains(name))
     }
 
-    /// The names that are prefixes of `text`.
-    fn prefixes_of<'t>(&self, text: &'t str) -> impl Iterator<Item = &'t str> {
+    /// The names that are prefixes of `text`. The search ends once no name starts like the text.
+    fn prefixes_of<'t>(&'t self, text: &'t str) -> impl Iterator<Item = &'t str> {
         let prefixes = text.char_indices().map(|(at, last)| &text[..at + last.len_utf8()]);
-        prefixes
-            .map_while(|prefix| Some((prefix, self.first_name_starting_with(prefix)?)))
-            .filter(|(prefix, name)| prefix == name)
-            .map(|(prefix, _)| prefix)
-    }
-
-    fn first_name_starting_with(&self, prefix: &str) -> Option<&str> {
-        let from = (Bound::Included(prefix), Bound::Unbounded);
-        let next = self.words.range::<str, _>(from).next()?;
-        if next.starts_with(prefix) { Some(next) } else { None }
+        let found = prefixes.map_while(|prefix| {
+            let from = (Bound::Included(prefix), Bound::Unbounded);
+            let next = self.words.range::<str, _>(from).next()?;
+            next.starts_with(prefix).then_some((prefix, next))
+        });
+        found.filter(|(prefix, name)| prefix == name).map(|(prefix, _)| prefix)
     }
 }
