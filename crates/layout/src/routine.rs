@@ -6,13 +6,14 @@ use approval_api::{
     json::{Children, Lists, Tree},
     proto::{ActionPolicy, Approval, Notice, NoticeKind},
 };
-use approval_display::notices::is_about_others;
+use approval_display::notices::{is_about_others, is_sent_back};
 use approval_shell::field;
 use unicode_bidi::{BidiClass, bidi_class};
 
 use super::{
     comparison::Comparison,
     parameters::{Change, Parameters, Row, ValueLine},
+    question::Question,
 };
 
 const MAX_LINES: usize = 40;
@@ -32,6 +33,9 @@ pub enum NotRoutine {
     HighSeverity,
     /// It has a notice that takes more than a dialog to judge.
     Notice,
+    SeveralQuestions,
+    /// It follows a request that was sent back, and that one is not routine.
+    SentBackRequest,
     /// Plain text cannot mark the changes.
     Diff,
     /// A command can hold a secret under any name, so it must not leave the service.
@@ -51,6 +55,8 @@ impl NotRoutine {
         match self {
             Self::HighSeverity => "it has high severity",
             Self::Notice => "it has a warning that needs a closer look",
+            Self::SeveralQuestions => "it follows several requests that were sent back",
+            Self::SentBackRequest => "it follows a request that cannot be shown here",
             Self::Diff => "it has a diff",
             Self::ShellCommand => "it runs a shell command",
             Self::Query => "its URL has a query",
@@ -62,16 +68,21 @@ impl NotRoutine {
 }
 
 /// All parameters of a routine request, escaped, with a line for each value. Empty if it has none.
-/// `approval` must have the reader's notices.
+/// `approval` must have the reader's notices. `question` is one that the dialog shows, with its
+/// [answer].
 pub fn parameters(
     approval: &Approval,
     context: &Context,
     rule: &ActionPolicy,
+    question: Option<&Question>,
 ) -> Result<String, NotRoutine> {
     if approval.has_high_severity() {
         return Err(NotRoutine::HighSeverity);
     }
-    if !approval.notices().iter().all(is_routine) {
+    let is_allowed = |notice: &Notice| {
+        is_routine(notice) || is_sent_back(notice) && question.is_some_and(|it| it.replaces(notice))
+    };
+    if !approval.notices().iter().all(is_allowed) {
         return Err(NotRoutine::Notice);
     }
     if !rule.diff.is_empty() {
@@ -90,8 +101,8 @@ pub fn parameters(
     checked(plain_text(&Parameters::new(context, rule).rows)?)
 }
 
-/// Whether a dialog may show *Approve* beside a notice. A dialog is for reading one request, so this
-/// allows more than "Select all" does.
+/// Whether a dialog may show *Approve* beside a notice. A dialog is for reading one request, so
+/// this allows more than "Select all" does.
 fn is_routine(notice: &Notice) -> bool {
     match notice.kind() {
         // It is emphasized if the run has failed, or its result is unknown.
@@ -128,7 +139,36 @@ pub fn changes(
         Some(_) | None => {}
     }
     let Some(comparison) = Comparison::new(request, earlier, rule) else { return Ok(None) };
+    diff(&comparison).map(Some)
+}
 
+/// What a request has changed since an approver's question, as headings with the lines of a diff.
+/// `earlier` is the request that was sent back, and must be routine too, because the diff shows its
+/// values.
+pub fn answer(
+    question: &Question,
+    (earlier, earlier_context): (&Approval, &Context),
+    earlier_rule: &ActionPolicy,
+) -> Result<Vec<(String, String)>, NotRoutine> {
+    // The approver's objection still applies.
+    if question.unchanged.is_some() {
+        return Err(NotRoutine::Notice);
+    }
+    parameters(earlier, earlier_context, earlier_rule, None)
+        .map_err(|_| NotRoutine::SentBackRequest)?;
+
+    let mut diffs = Vec::new();
+    if let Some([old, new]) = &question.workspaces {
+        let lines = checked(format!("- {old}\n+ {new}"))?;
+        diffs.push(("The workspace has changed".to_owned(), lines));
+    }
+    if let Some(comparison) = &question.comparison {
+        diffs.push(diff(comparison)?);
+    }
+    Ok(diffs)
+}
+
+fn diff(comparison: &Comparison) -> Result<(String, String), NotRoutine> {
     let mut lines = Vec::new();
     for line in comparison.changes.iter().flat_map(|section| &section.lines) {
         let sign = match line.change {
@@ -140,7 +180,7 @@ pub fn changes(
     }
 
     let heading = format!("{}: {}", comparison.heading, comparison.summary);
-    Ok(Some((heading, checked(lines.join("\n"))?)))
+    Ok((heading, checked(lines.join("\n"))?))
 }
 
 /// Refuses a text that a dialog cannot show in full and in order.
@@ -210,7 +250,7 @@ mod tests {
 
     fn shown(context: &Value) -> Result<String, NotRoutine> {
         let context = Context::from_canonical(&context.to_string());
-        parameters(&Approval::default(), &context, &ActionPolicy::default())
+        parameters(&Approval::default(), &context, &ActionPolicy::default(), None)
     }
 
     #[test]
@@ -283,7 +323,8 @@ mod tests {
             let reader_view = Some(ReaderView { notices, ..ReaderView::default() });
             let approval = Approval { reader_view, ..Approval::default() };
 
-            let shown = parameters(&approval, &Context::from_canonical("{}"), &Default::default());
+            let shown =
+                parameters(&approval, &Context::from_canonical("{}"), &Default::default(), None);
             assert_eq!(shown.is_ok(), expected, "{notice:?}");
         }
     }

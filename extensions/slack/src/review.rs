@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use approval_api::{
+    digest::Context,
     escape::{exact, prose},
     proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility, Notice},
 };
 use approval_core::approval::ApprovalView;
 use approval_display::{self as display, StatusLine, capitalised};
-use approval_layout::routine::{self, MAX_CHARS, NotRoutine};
+use approval_layout::{
+    question::Question,
+    routine::{self, MAX_CHARS, NotRoutine},
+};
 use approval_service::{
     proto::{chat::ChatApproval, convert, policy::presentation},
     rpc::reader::Reader,
@@ -43,8 +47,31 @@ struct NoticeLines {
 /// The lines of a routine request.
 pub(crate) struct Parameters {
     values: String,
-    /// The heading and the lines of a comparison with the last run of its series.
-    changes: Option<(String, String)>,
+    /// The headings and the lines of its comparisons: with the request that was sent back, and with
+    /// the last run of its series.
+    changes: Vec<(String, String)>,
+}
+
+/// The only request that an approver sent back before this one.
+struct SentBack<'a> {
+    request: &'a ApprovalView,
+    approval: ChatApproval,
+    question: Question,
+}
+
+impl<'a> SentBack<'a> {
+    fn only(
+        request: (&Approval, &Context),
+        reader: &'a Reader<'_>,
+        rule: &ActionPolicy,
+    ) -> Option<Self> {
+        let [earlier] = &reader.sent_back().closest[..] else { return None };
+        let operation = &earlier.request.operation;
+        let description = reader.caller().policy().describe(operation);
+        let approval = ChatApproval::new(reader.described(earlier, &description), &description);
+        let question = Question::new(request, (&*approval, &operation.context), rule, None);
+        Some(Self { request: earlier, approval, question })
+    }
 }
 
 impl Review {
@@ -74,17 +101,20 @@ impl Review {
         }
         let approval = ChatApproval::new(approval, &description);
         let view = approval.reader_view.clone().unwrap_or_default();
-        let notices: Vec<_> =
-            approval.notices().iter().map(|notice| notice_lines(notice, reader, quoted)).collect();
+        let presentation = presentation(&rule);
+        let sent_back = SentBack::only((&*approval, &operation.context), reader, &presentation);
+        let notices = notices(&approval, sent_back.as_ref(), reader, quoted);
         let facts = facts(&approval, &reader.breadcrumbs(request));
         let quotations = quotations(&approval);
 
         let parameters = match view.approve() {
-            Eligibility::Allowed => parameters(request, &approval, reader, &presentation(&rule))
-                .and_then(|lines| {
-                    check_text(&approval.title, &notices, &facts, &quotations).map(|()| lines)
-                })
-                .map_err(why_not_routine),
+            Eligibility::Allowed => {
+                parameters(request, &approval, sent_back.as_ref(), reader, &presentation)
+                    .and_then(|lines| {
+                        check_text(&approval.title, &notices, &facts, &quotations).map(|()| lines)
+                    })
+                    .map_err(why_not_routine)
+            }
             eligibility => Err(why_ineligible(eligibility, &approval)),
         };
 
@@ -136,7 +166,7 @@ impl Review {
         modal = modal
             .heading(if values.is_empty() { "No parameters" } else { "Parameters" })
             .code(values);
-        if let Some((heading, lines)) = changes {
+        for (heading, lines) in changes {
             modal = modal.heading(heading).code(lines);
         }
 
@@ -177,16 +207,49 @@ pub(crate) fn state(approval: &Approval) -> String {
 fn parameters(
     request: &ApprovalView,
     approval: &Approval,
+    sent_back: Option<&SentBack<'_>>,
     reader: &Reader<'_>,
     rule: &ActionPolicy,
 ) -> Result<Parameters, NotRoutine> {
+    let questions = reader.sent_back();
+    if questions.closest.len() + questions.others.len() > usize::from(sent_back.is_some()) {
+        return Err(NotRoutine::SeveralQuestions);
+    }
     let context = &request.request.operation.context;
-    let values = routine::parameters(approval, context, rule)?;
+    let values = routine::parameters(approval, context, rule, sent_back.map(|it| &it.question))?;
+
+    let mut changes = Vec::new();
+    if let Some(earlier) = sent_back {
+        let operation = &earlier.request.request.operation;
+        let rule = presentation(&reader.caller().policy().display_rule(operation));
+        changes =
+            routine::answer(&earlier.question, (&*earlier.approval, &operation.context), &rule)?;
+    }
 
     let earlier = reader.compared();
     let earlier_summary = earlier.map(|one| convert::summary(one, reader.caller().policy()));
     let earlier = earlier_summary.as_ref().zip(earlier.map(|one| &one.request.operation.context));
-    Ok(Parameters { values, changes: routine::changes((approval, context), earlier, rule)? })
+    changes.extend(routine::changes((approval, context), earlier, rule)?);
+    Ok(Parameters { values, changes })
+}
+
+/// The question comes first. It has no notice of its own if it was asked in another workspace.
+fn notices(
+    approval: &Approval,
+    sent_back: Option<&SentBack<'_>>,
+    reader: &Reader<'_>,
+    quoted: &[ApprovalView],
+) -> Vec<NoticeLines> {
+    let mut lines = Vec::new();
+    if let Some(SentBack { request, question, .. }) = sent_back {
+        lines.push(notice_lines(&question.notice, reader, std::slice::from_ref(*request)));
+    }
+    for notice in approval.notices() {
+        if !sent_back.is_some_and(|it| it.question.replaces(notice)) {
+            lines.push(notice_lines(notice, reader, quoted));
+        }
+    }
+    lines
 }
 
 /// "That is production." would mislead beside a harmless request, so a quotation needs the title of

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::{
     harness::request,
-    requests::{delete_workspace, for_person, with_reason},
+    requests::{delete_workspace, for_person, in_namespace, with_reason},
     samples::series::execute,
     slack::{Fault, check_with_sdk},
     snapshot::assert_snapshot,
@@ -109,6 +109,69 @@ async fn denial_of_another_operation_is_quoted_with_its_title_above_the_paramete
     assert!(above.contains("Warning: An approver denied a different request"), "{text}");
     assert!(above.contains(": Refund order A-17 in w1\n> That order is a fraud.\n"), "{text}");
     assert_says(&site.slack.approve(&dialog).await, "You approved");
+}
+
+#[tokio::test]
+async fn changed_request_is_shown_with_the_question_and_both_values() {
+    let site = Site::new().await;
+    let bob = site.server.caller("bob").await;
+    bob.ask_for_change(&site.request(refund("A-17", 1499)).await, "Only half of it.").await;
+    let id = site.request(refund("A-17", 750)).await;
+
+    let dialog = site.review(ALICE, &id).await;
+
+    assert_says(&dialog, ": Refund order A-17 in w1\n> Only half of it.\n");
+    assert_says(&dialog, "\n- amount: 14.99 EUR");
+    assert_says(&dialog, "\n+ amount: 7.50 EUR");
+    assert_eq!(dialog.text().matches("sent back an earlier request").count(), 1);
+    assert_says(&site.slack.approve(&dialog).await, "You approved");
+}
+
+#[tokio::test]
+async fn question_from_another_workspace_is_shown_only_to_its_readers() {
+    let site = Site::new().await;
+    site.server.caller("admin").await.in_namespace("acme").put_tree(&[("tree", "")]).await;
+    let bob = site.server.caller("bob").await;
+    let mut ids = Vec::new();
+    for namespace in ["default", "acme"] {
+        let wrong = site.request(in_namespace(namespace, delete_workspace("prod"))).await;
+        bob.in_namespace(namespace).ask_for_change(&wrong, "Wrong workspace.").await;
+        ids.push(site.request(in_namespace(namespace, delete_workspace("tree"))).await);
+    }
+
+    let dialog = site.review(ALICE, &ids[0]).await;
+    assert_says(&dialog, "> Wrong workspace.");
+    assert_says(&dialog, "The workspace has changed\n```\n- prod\n+ tree\n```");
+    assert_eq!(dialog.controls(), ALL_CONTROLS);
+
+    let of_subtree = site.slack.review(DANA, &format!("acme/{}", ids[1])).await;
+    assert_hides(&of_subtree, "prod");
+    assert_hides(&of_subtree, "Wrong workspace");
+}
+
+#[tokio::test]
+async fn request_needs_the_page_unless_it_answers_one_question_about_a_routine_request() {
+    let site = Site::new().await;
+    let bob = site.server.caller("bob").await;
+
+    // Each has its own action, because a question applies to all of an action's workspaces.
+    for (action, sent_back, cause) in [
+        ("own", vec![json!({"a": "VALUE"}), json!({"a": 2})], "several requests"),
+        ("secret_write", vec![json!({"request": {"query": "a=VALUE"}})], "cannot be shown here"),
+        ("delete_workspace", vec![json!({"a": 1})], "a warning"),
+    ] {
+        for context in sent_back {
+            let earlier = site.request(request_with("w1", action, context)).await;
+            bob.ask_for_change(&earlier, "Why?").await;
+        }
+        let id = site.request(request_with("w1", action, json!({"a": 1}))).await;
+
+        let dialog = site.review(ALICE, &id).await;
+
+        assert_says(&dialog, cause);
+        assert_hides(&dialog, "VALUE");
+        assert_eq!(dialog.controls(), DENY_CONTROLS, "{action}");
+    }
 }
 
 #[tokio::test]
