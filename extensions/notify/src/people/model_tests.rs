@@ -446,7 +446,7 @@ impl Model for Notifier {
 
 fn check(channel: Capabilities, room: usize, faults: u8, poison: Option<Poison>) {
     let checker = Notifier { channel, room, faults, poison }.checker().spawn_bfs().join();
-    println!("{channel:?}, {room}, {poison:?}: {} states", checker.unique_state_count());
+    println!("{channel:?}, room for {room}, {poison:?}: {} states", checker.unique_state_count());
     checker.assert_properties();
 }
 

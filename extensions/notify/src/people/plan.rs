@@ -7,15 +7,24 @@ use super::state::{Background, Route, State, Step, Unsent};
 use crate::channels::Capabilities;
 
 /// Returns its step if that may be taken now.
-type Priority = fn(&State, Capabilities, Instant) -> Option<Step>;
+pub(super) type Priority = fn(&State, Capabilities, Instant) -> Option<Step>;
 
 /// The first of these that has a step wins. Posts come first, and the loop waits for each. The last
 /// two run in the background, one at a time, so they never delay a post.
-const PRIORITIES: [Priority; 6] =
+pub(super) const PRIORITIES: [Priority; 6] =
     [stop, separate_message, digest, failed_message, follow_ups, edit_or_clear];
 
 pub(super) fn next(state: &State, channel: Capabilities, now: Instant) -> Step {
-    let step = PRIORITIES.iter().find_map(|priority| priority(state, channel, now));
+    next_by(&PRIORITIES, state, channel, now)
+}
+
+pub(super) fn next_by(
+    priorities: &[Priority],
+    state: &State,
+    channel: Capabilities,
+    now: Instant,
+) -> Step {
+    let step = priorities.iter().find_map(|priority| priority(state, channel, now));
     step.unwrap_or_else(|| Step::WaitUntil(state.next_deadline(now)))
 }
 

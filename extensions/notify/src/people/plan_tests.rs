@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    plan::next,
+    plan::{PRIORITIES, Priority, next_by},
     state::{Background, Outcome, OutdatedMessage, Route, State, Step, Unsent},
     test_util::{APP, CHAT, PHONE, add_stop, address, unsent},
 };
@@ -16,6 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A planner with the default delays, and a clock that moves only while it waits.
 struct Scene {
+    priorities: [Priority; 6],
     state: State,
     channel: Capabilities,
     now: Instant,
@@ -23,7 +24,12 @@ struct Scene {
 
 impl Scene {
     fn new(channel: Capabilities) -> Self {
-        Self { state: State::new(Delays::default()), channel, now: Instant::now() }
+        Self {
+            priorities: PRIORITIES,
+            state: State::new(Delays::default()),
+            channel,
+            now: Instant::now(),
+        }
     }
 
     fn request(&mut self, number: u128, request: Unsent, route: Route) {
@@ -40,7 +46,7 @@ impl Scene {
 
     /// Waits for the next step, and describes it.
     fn take(&mut self, is_accepted: bool) -> String {
-        let step = next(&self.state, self.channel, self.now);
+        let step = next_by(&self.priorities, &self.state, self.channel, self.now);
         let (name, ids, settled) = match &step {
             Step::WaitUntil(Some(time)) => {
                 self.now = *time;
@@ -85,31 +91,54 @@ fn severe() -> Unsent {
     Unsent { is_severe: true, ..unsent() }
 }
 
-#[test]
-fn stop_goes_first_then_separate_messages_then_the_digest_then_edits() {
-    let mut scene = Scene::new(APP);
-    scene.leave_room_for(2);
-    scene.outdate(1, true);
-    scene.request(2, unsent(), Route::Reminder(address()));
+/// The steps of three scenes in which different priorities compete.
+fn steps_with(priorities: [Priority; 6]) -> [Vec<String>; 3] {
+    let mut busy = Scene { priorities, ..Scene::new(APP) };
+    busy.leave_room_for(2);
+    busy.outdate(1, true);
+    busy.request(2, unsent(), Route::Reminder(address()));
     for number in 3..=5 {
-        scene.request(number, unsent(), Route::Channel);
+        busy.request(number, unsent(), Route::Channel);
     }
-    scene.request(6, severe(), Route::Channel);
-    add_stop(&mut scene.state);
-    scene.now += 2 * SECOND;
+    busy.request(6, severe(), Route::Channel);
+    add_stop(&mut busy.state);
+    busy.now += 2 * SECOND;
 
-    let expected = ["stop", "post 6", "post 3", "post 2", "digest 4 5", "edit 1", "nothing"];
-    assert_eq!(scene.accept(7), expected);
+    let mut failing = Scene { priorities, ..Scene::new(APP) };
+    failing.leave_room_for(0);
+    failing.request(1, unsent(), Route::Reminder(address()));
+    failing.refuse();
+    failing.request(2, unsent(), Route::Channel);
+
+    let mut outdated = Scene { priorities, ..Scene::new(APP) };
+    outdated.outdate(1, true);
+    outdated.outdate(2, false);
+    outdated.now += SECOND;
+
+    [busy.accept(7), failing.accept(2), outdated.accept(2)]
 }
 
 #[test]
-fn follow_ups_go_before_edits() {
-    let mut scene = Scene::new(APP);
-    scene.outdate(1, true);
-    scene.outdate(2, false);
-    scene.now += SECOND;
+fn steps_follow_the_priorities() {
+    let [busy, failing, outdated] = steps_with(PRIORITIES);
 
-    assert_eq!(scene.accept(3), ["follow up 2", "edit 1", "nothing"]);
+    assert_eq!(busy, ["stop", "post 6", "post 3", "post 2", "digest 4 5", "edit 1", "nothing"]);
+    assert_eq!(failing, ["digest 2", "post 1"]);
+    assert_eq!(outdated, ["follow up 2", "edit 1"]);
+}
+
+#[test]
+fn swapping_two_priorities_changes_those_steps() {
+    for second in 0..PRIORITIES.len() {
+        for first in 0..second {
+            let mut swapped = PRIORITIES;
+            swapped.swap(first, second);
+
+            // These two never compete, because follow-ups wait until no request is unsent.
+            let is_same = (first, second) == (3, 4);
+            assert_eq!(steps_with(swapped) == steps_with(PRIORITIES), is_same, "{first}, {second}");
+        }
+    }
 }
 
 #[test]
