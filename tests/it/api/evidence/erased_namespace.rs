@@ -21,12 +21,13 @@ use crate::{
 
 const ERASE: [&str; 5] = ["erase", "--namespace", "default", "--all", "--yes"];
 
-const PRIVATE_TEXTS: [&str; 11] = [
+const PRIVATE_TEXTS: [&str; 12] = [
     "stopper@example.com",
     "resumer@example.com",
     "sam@example.com",
     ",sam,",
     "mallory",
+    "kept-by-the-stop",
     "tokens:alice",
     "tokens:admin",
     "Payroll",
@@ -47,7 +48,8 @@ struct Tenant {
 impl Tenant {
     async fn new() -> Self {
         let site = SigningDeployment::new().await;
-        let server = site.server_with(&(policy_text() + REFUNDS)).await;
+        let listed = "\n[[people]]\nname = 'mallory'\naliases = ['kept-by-the-stop']\n";
+        let server = site.server_with(&(policy_text() + REFUNDS + listed)).await;
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
         server.caller("admin").await.put_tagged("w1", "", &["trial"]).await.unwrap();

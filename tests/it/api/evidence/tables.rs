@@ -119,6 +119,8 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
                     ("stops", "id") | (_, "approval_id" | "revision") => "was added".to_owned(),
                     // Repeating a sweep changes nothing. The next test skips one.
                     (_, "is_swept") => continue,
+                    // No event has a copy, so that receipts keep their format.
+                    ("stops", "people") => continue,
                     _ => format!("its {column} is"),
                 };
                 let value = another(&column, &kind);
