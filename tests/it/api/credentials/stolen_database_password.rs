@@ -293,7 +293,7 @@ async fn functions_that_run_as_their_owner_have_a_search_path_of_their_own() {
     let query = "SELECT count(*) FROM pg_proc AS p WHERE p.pronamespace = 'approval_authority'::regnamespace
         AND p.prosecdef AND p.proconfig[1] IS DISTINCT FROM 'search_path=pg_catalog, pg_temp'";
     assert_eq!(database.count(query).await, 0);
-    assert_eq!(database.count(&query.must_replace("IS DISTINCT FROM", "=")).await, 15);
+    assert_eq!(database.count(&query.must_replace("IS DISTINCT FROM", "=")).await, 16);
 }
 
 #[tokio::test]
