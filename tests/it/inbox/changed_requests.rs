@@ -126,9 +126,9 @@ async fn repeated_request_says_that_nothing_has_changed() {
     let first = site.backend.require_pending(with_reason("for the launch", changed())).await.id;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let hash = site.backend.get(&first).await.unwrap().request_hash;
-    let form = format!("approval={first}+{hash}&decision=retry&reason=Why+everyone");
-    let post = alice.client.post(site.url("/decide")).header("origin", site.url(""));
-    alice.send(post.header("content-type", "application/x-www-form-urlencoded").body(form)).await;
+    let form = format!("approval={first}+{hash}&decision=retry&question=Why+everyone");
+    alice.send(alice.client.post(site.url("/decide")).body(form)).await;
+    assert!(site.backend.get(&first).await.unwrap().change_requested);
 
     let id = site.backend.require_pending(with_reason("legal wants it", changed())).await.id;
 

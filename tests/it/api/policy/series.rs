@@ -295,7 +295,10 @@ async fn series_without_a_known_run_warns_of_a_failover_for_30_days() {
 async fn request_warns_of_a_restore_until_its_series_runs_again() {
     let series = Series::with("").await;
     series.run(40).await;
-    assert_eq!(series.request(39).await.series.and_then(|status| status.restore_time), None);
+    let before = series.request(39).await;
+    assert_eq!(before.series.and_then(|status| status.restore_time), None);
+    // A new history begins only once nothing is open.
+    series.alice.revoke(&before.id, "not needed").await.unwrap();
     let restored = series.database.restore_dump().await;
     let owner = restored.owners_store();
     owner.begin_new_history().await.unwrap().end().await.unwrap();

@@ -10,12 +10,13 @@ use super::{
 };
 use crate::{documents::root, notify::Endpoint, receiver::Receiver, server::Process};
 
-/// Rows in the format of 0.2.0. The chat `team` has read the whole log, and was told of the request
-/// in the workspace `pending`.
+/// Rows in the format of 0.2.0. The chat `team` has read the whole log, and was told of the passkey
+/// and of the request in the workspace `pending`.
 const ROWS: &str = "
     SET search_path = approval_authority;
     INSERT INTO endpoints (name, holder, lease_end, create_time)
     VALUES ('team', gen_random_uuid(), clock() - interval '1 second', clock() - interval '1 hour');
+    INSERT INTO passkey_announcements (passkey, endpoint) SELECT id, 'team' FROM passkeys;
 
     INSERT INTO endpoint_cursors (endpoint, namespace, revision, tag, event_time)
     SELECT DISTINCT ON (namespace) 'team', namespace, revision,
