@@ -14,7 +14,6 @@ pub mod listener;
 pub mod logs;
 pub mod pem;
 pub mod process;
-#[cfg(feature = "server")]
 pub mod restart;
 pub mod telemetry;
 pub mod tls;
