@@ -221,8 +221,8 @@ pub fn in_client<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
     passwords(words, |previous, word| client_password(program, subcommand, previous, word))
 }
 
-/// Like [`in_client`], for `mysql -pX`. The first word must surely be the program: behind a wrapper,
-/// `mysql` may be a container's name, and `-p` the wrapper's option.
+/// Like [`in_client`], for `mysql -pX`. The first word must surely be the program: behind a
+/// wrapper, `mysql` may be a container's name, and `-p` the wrapper's option.
 pub fn in_mysql<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
     if !words.first().is_some_and(|program| MYSQL_CLIENTS.contains(program)) {
         return Vec::new();

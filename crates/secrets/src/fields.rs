@@ -89,8 +89,8 @@ impl FieldRules<'_> {
     }
 }
 
-/// Like [`hideable`], for the `name=value` field at the byte range `field` of a form or a query. Its
-/// neighbours can give a secret away, as in `key=DB_PASSWORD&value=hunter2`. The ranges are
+/// Like [`hideable`], for the `name=value` field at the byte range `field` of a form or a query.
+/// Its neighbours can give a secret away, as in `key=DB_PASSWORD&value=hunter2`. The ranges are
 /// relative to the field.
 pub fn in_form_field(form: &str, field: Range<usize>) -> Vec<Range<usize>> {
     let text = &form[field.clone()];

@@ -1,5 +1,5 @@
-//! Recognises a pair of fields such as `{"name": "DB_PASSWORD", "value": "hunter2"}`. The content of
-//! the first is the *label* of the second.
+//! Recognises a pair of fields such as `{"name": "DB_PASSWORD", "value": "hunter2"}`. The content
+//! of the first is the *label* of the second.
 
 use crate::{
     names::{self, Place, ends_with_any},

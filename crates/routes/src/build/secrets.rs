@@ -1,4 +1,4 @@
-//! Applies the rules for secret fields to forms and queries, whose names have a syntax of their own.
+//! Applies the rules for secret fields to forms and queries, whose names have their own syntax.
 
 use approval_secrets::{
     FieldRules,

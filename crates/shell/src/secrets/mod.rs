@@ -1,5 +1,5 @@
-//! Decides which secrets of a line can be masked without concealing anything that may run. The crate
-//! `approval-secrets` finds them in the words.
+//! Decides which secrets of a line can be masked without concealing anything that may run. The
+//! crate `approval-secrets` finds them in the words.
 //!
 //! A value without spaces, quotes and operators is one word to any shell or interpreter, so it is
 //! masked wherever it stands, except for SQL comment markers. Any other value could be code,
