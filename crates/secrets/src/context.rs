@@ -4,10 +4,11 @@ use std::fmt::Write;
 
 use crate::{
     authorization, commands,
+    free_text::mask,
     json::{self, Field, Json},
     names::{ends_with_any, is_any},
     pairs,
-    text::{Kind, first_kind, mask},
+    text::{Kind, first_kind},
     values::{is_doubtful, is_named_secret, is_resource_name},
 };
 

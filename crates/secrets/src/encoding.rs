@@ -4,8 +4,6 @@ use std::{borrow::Cow, ops::Range};
 
 use memchr::memchr_iter;
 
-use crate::shapes::length_of;
-
 /// Fills the place of a colour code.
 pub(crate) const COLOUR: char = '\x1b';
 
@@ -19,7 +17,8 @@ pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
         let Some(escape) = ESCAPES.iter().find(|escape| text[..at].ends_with(**escape)) else {
             continue;
         };
-        let end = at + 1 + length_of(&text[at + 1..], |byte| byte.is_ascii_digit() || byte == b';');
+        let end =
+            text.len() - text[at + 1..].trim_start_matches(|c| matches!(c, '0'..='9' | ';')).len();
         // A shell that reads `[;mkfs` runs `mkfs`.
         if text[end..].starts_with('m') && !text[..end].ends_with(';') {
             let code = at - escape.len()..end + 1;

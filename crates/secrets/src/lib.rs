@@ -17,6 +17,7 @@ mod comments;
 mod context;
 mod encoding;
 mod fields;
+mod free_text;
 #[cfg(test)]
 mod fuzz_tests;
 mod json;
@@ -36,9 +37,10 @@ pub use self::{
     comments::without_comment_markers,
     context::{SecretField, in_context},
     fields::{FieldRules, Hidden, JsonString, in_form_field, in_json},
+    free_text::mask,
     pairs::may_be_secret_label,
     readable::is_switch,
-    text::{Encoding, Kind, Secret, hideable, mask, replace},
+    text::{Encoding, Kind, Secret, hideable, replace},
     values::is_inert,
     variables::reads_variables_indirectly,
 };

@@ -1,20 +1,18 @@
 //! Finds the secrets within a text, and the parts of them that can be hidden safely.
 
-use std::{cell::LazyCell, convert::Infallible, fmt, ops::Range};
+use std::{cell::LazyCell, fmt, ops::Range};
 
 use memchr::memchr3;
 
 use crate::{
     assignments::{self, Assignment},
-    authorization, commands,
+    authorization,
     comments::without_comment_markers,
     encoding::{Decoded, without_colours},
     private_keys, shapes, sql,
     values::{is_doubtful, is_inert, is_mask, is_stand_in},
     variables::Reads,
 };
-
-const MASK: &str = "***";
 
 /// The shortest token with a well-known prefix.
 const MIN_TOKEN_BYTES: usize = 20;
@@ -84,7 +82,7 @@ impl<'a> Secret<'a> {
 }
 
 /// The secrets of a text, except for JWTs. They can overlap.
-fn find(original: &str) -> Vec<Secret<'_>> {
+pub(crate) fn find(original: &str) -> Vec<Secret<'_>> {
     let text = &*without_colours(original);
     let mut found = Vec::new();
     for line in private_keys::lines(text) {
@@ -132,17 +130,6 @@ pub(crate) fn first_kind(text: &str) -> Option<Kind> {
     }
     let mut secrets = find(text).into_iter();
     secrets.find(|one| !is_doubtful(one.name, &text[one.range.clone()])).map(|one| one.kind)
-}
-
-/// Replaces each secret and each JWT in a text with `***`, even if it is percent-encoded. The
-/// result can be longer than the text.
-pub fn mask(text: &str) -> String {
-    let secrets = search(text, Encoding::Percent, |text, _| {
-        let secrets = find(text).into_iter().chain(commands::in_script(text));
-        secrets.map(|secret| secret.range).chain(shapes::jwts(&without_colours(text))).collect()
-    });
-    let Ok(masked) = replace(text, secrets, |_| Ok::<_, Infallible>(MASK.to_owned()));
-    masked
 }
 
 /// The byte ranges of the secrets and JWTs that approvers need not see, in ascending order and
@@ -221,7 +208,7 @@ fn inert_start(text: &str, secret: Range<usize>, stops: &str) -> Range<usize> {
 
 /// Applies `find` to each reading of a text and its encoding. Joins the ranges that overlap, and
 /// those with only white space between them, such as the lines of a key.
-fn search(
+pub(crate) fn search(
     text: &str,
     encoding: Encoding,
     find: impl Fn(&str, Encoding) -> Vec<Range<usize>>,
