@@ -154,6 +154,8 @@ impl Assignment {
         let is_code = !is_quoted
             && (value.contains(['(', '[', '<', '{'])
                 || value == name
+                // A program or a host, as in `sudo -p password: mkfs.ext4`.
+                || separator.ends_with(' ') && value.contains('.') && !has_both_cases(value) && !is_random(value)
                 || is_attribute(value, is_setting));
         if is_code || !is_named_secret(name, value) {
             return None;

@@ -3,7 +3,7 @@
 //! More names count here than in a text, such as `--token`. A secret can have any characters, so
 //! the caller must decide whether hiding it could conceal something that runs.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{cell::LazyCell, collections::BTreeSet, ops::Range};
 
 use crate::{
     authorization,
@@ -11,7 +11,7 @@ use crate::{
     readable::{is_readable, is_switch},
     shapes,
     text::{Encoding, Kind, Secret, hideable_secrets},
-    values::{is_doubtful, is_random, is_secret_value},
+    values::{has_letters_and_digits, is_doubtful, is_named_secret, is_random, is_secret_value},
 };
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
@@ -69,7 +69,8 @@ pub fn in_word(word: &str) -> Vec<Secret<'_>> {
     if word.contains(',') && !word.contains(char::is_whitespace) {
         let mut start = 0;
         for item in word.split(',') {
-            found.extend(named_value(word, start..start + item.len()));
+            // A host could follow an `@`.
+            found.extend(named_value(word, start..start + item.find('@').unwrap_or(item.len())));
             start += item.len() + 1;
         }
     }
@@ -285,7 +286,10 @@ fn is_client(program: &str) -> bool {
 fn is_complete_argument(word: &str) -> bool {
     let has_value = word.starts_with("--") && word.contains('=')
         || word.len() > 2 && ["-u", "-h", "-P", "-D"].iter().any(|name| word.starts_with(name));
-    !word.contains(['{', '*', '?', '[', '$', '`']) && (has_value || !word.starts_with('-'))
+    // The start of a word is known unless it is an expansion.
+    !word.contains(['{', '*', '?', '[', '`'])
+        && !word.starts_with('$')
+        && (has_value || !word.starts_with('-'))
 }
 
 pub(crate) fn is_command_name(field: &str) -> bool {
@@ -322,7 +326,30 @@ pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<us
         found.extend(in_wrapped_clients(words));
     }
     let found = found.into_iter().filter(|(at, secret)| is_unmistakable(secret, words[*at]));
-    found.map(|(at, _)| at).collect()
+    let mut found: BTreeSet<usize> = found.map(|(at, _)| at).collect();
+
+    // Hiding leaves out a value that could be a path or a database, but a refusal need not.
+    let prompts =
+        LazyCell::new(|| programs(words).any(|(_, program)| is_prompting_client(program)));
+    for (index, &[option, value]) in words.array_windows().enumerate() {
+        if option.starts_with("--")
+            && !option.contains('=')
+            && !value.starts_with('-')
+            && is_named_secret(option, value)
+            && has_letters_and_digits(value)
+            && !is_doubtful(option, value)
+            && !(option == "--password" && *prompts)
+        {
+            found.insert(index + 1);
+        }
+    }
+    found
+}
+
+/// Unlike [`PROMPTING_CLIENTS`], this does not match a name such as `pguser`.
+fn is_prompting_client(program: &str) -> bool {
+    MYSQL_CLIENTS.contains(&program)
+        || matches!(program, "psql" | "pg_dump" | "pg_restore" | "dropdb" | "dropuser")
 }
 
 fn is_unmistakable(secret: &Secret<'_>, word: &str) -> bool {

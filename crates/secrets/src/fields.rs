@@ -211,11 +211,14 @@ impl<'a> Search<'a> {
     fn parts(&self, name: &str, text: &str, secrets: Vec<Secret<'_>>) -> Vec<Range<usize>> {
         let mut parts = hideable(text, Encoding::Plain);
         for Secret { name, range, .. } in secrets.into_iter().chain(header_secrets(name, text)) {
+            // In the argument `TOKEN=a@prod.example`, a host follows.
+            let stops =
+                if text[..range.start].ends_with('=') && !name.starts_with('-') { "@" } else { "" };
             let is_variable = !name.is_empty() && !name.starts_with('-');
             if !(is_variable
                 && self.reads.get_or_init(|| Reads::new(self.root.strings())).contains(name))
             {
-                parts.extend(hideable_parts(text, range, ""));
+                parts.extend(hideable_parts(text, range, stops));
             }
         }
         joined(text, parts)

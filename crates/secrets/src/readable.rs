@@ -47,7 +47,13 @@ fn is_whole_placeholder(value: &str) -> bool {
 }
 
 fn is_identifier(word: &str) -> bool {
-    word.chars().all(is_name_char) && word.starts_with(|c: char| !c.is_ascii_digit())
+    word.chars().all(is_name_char)
+        && word.starts_with(|c: char| !c.is_ascii_digit())
+        && !word.split(['.', '_', '-']).any(|part| {
+            [char::is_ascii_lowercase, char::is_ascii_uppercase, char::is_ascii_digit]
+                .iter()
+                .all(|class| part.chars().any(|c| class(&c)))
+        })
 }
 
 /// `arn:PARTITION:SERVICE:REGION:ACCOUNT:RESOURCE`

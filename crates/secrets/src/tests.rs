@@ -264,3 +264,31 @@ fn jwt_is_hidden_anywhere_but_not_refused() {
         assert_eq!(refused(&json!({ "receipt": jwt })), [""; 0]);
     }
 }
+
+#[test]
+fn argument_after_an_unmistakable_option_is_refused() {
+    for argv in [
+        json!(["gpg", "--passphrase", "hunter2x"]),
+        json!(["cast", "--private-key", "Ab3dE9xy"]),
+        json!(["tool", "--password", "/Ab3dE9xyQ7rT5uV1wX2zK8"]),
+        json!(["tool", "-U", "pguser", "--password", "hunter2x"]),
+    ] {
+        assert_eq!(refused(&json!({ "argv": argv })).len(), 1, "{argv}");
+    }
+    assert_eq!(refused(&json!({ "existing_password": "hunter2" })), ["existing_password"]);
+}
+
+#[test]
+fn password_in_braces_is_no_placeholder() {
+    assert!(FieldRules::default().hides("password", "{{Xk9.fj2-Qm}}"));
+}
+
+#[test]
+fn host_or_program_after_a_secret_name_stays_visible() {
+    let program = "sudo -p password: mkfs.ext4 /dev/sda";
+    assert_eq!(hidden(program, Encoding::Plain), program);
+    assert_eq!(hidden("a:password=abc123@evil/", Encoding::Plain), "a:password=█@evil/");
+
+    let strings = in_json(r#"{"command":["ssh","TOKEN=a@prod"]}"#, &FieldRules::default());
+    assert!(matches!(&strings[1].hidden, Hidden::Parts(parts) if parts[0].end == "TOKEN=a".len()));
+}

@@ -188,6 +188,8 @@ fn stops_after(before: &str, has_url: impl FnOnce() -> bool) -> &'static str {
         Some(previous) if !previous.is_whitespace() && !previous.is_control() && has_url() => {
             "@%#?"
         }
+        // As in `ok.example:password=a@evil.example`, which needs no scheme.
+        Some(':' | ',') => "@",
         Some(_) | None => "",
     }
 }

@@ -100,7 +100,7 @@ pub(crate) fn is_doubtful(name: &str, value: &str) -> bool {
         || !name.is_empty() && letters(value) == name;
     let is_file = is_resource_name(value) && ends_with_any(value, &FILE_EXTENSIONS);
     // `existingSecretKey` and `--tls-secret` name something that is stored elsewhere.
-    let is_selector = name.contains("existing")
+    let is_selector = name.contains("existing") && ends_with_any(&name, &["key", "secret"])
         || name.ends_with("secret") && !names::is_secret(Place::Body, &name);
 
     is_placeholder

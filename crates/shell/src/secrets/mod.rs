@@ -12,7 +12,7 @@ mod saved_files;
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_secrets::{
-    Secret,
+    Kind, Secret,
     commands::{self, Argument},
     is_inert, reads_variables_indirectly, without_comment_markers,
 };
@@ -84,8 +84,12 @@ impl Secrets {
             self.add(word, secret, depth);
         }
         for secret in commands::in_text(word.as_str()) {
-            // It stays within one word, however often a shell parses the text again.
-            self.add(word, secret, usize::MAX);
+            // If a shell parses the text again, a value after a space is a word of its own, and may
+            // be a program or a host. SQL's passwords are the exception.
+            let before = word.as_str()[..secret.range.start].trim_end_matches(['"', '\'']);
+            let is_sql = secret.kind == Kind::Named && secret.name.is_empty();
+            let is_own_word = before.ends_with(char::is_whitespace) && !is_sql;
+            self.add(word, secret, if is_own_word { depth } else { usize::MAX });
         }
     }
 
