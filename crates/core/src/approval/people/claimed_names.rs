@@ -9,7 +9,7 @@
 
 use super::{
     ClaimedNames,
-    name::{bracketed, normalize},
+    name::{bracketed, normalize, split_names},
     pattern::Pattern,
 };
 
@@ -32,7 +32,11 @@ impl ClaimedNames {
             // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
             let address =
                 bracketed(&text).filter(|it| it.contains('@') && pattern.domain.is_some());
-            pattern.occurs_in(address.unwrap_or(&text))
+            let Some(address) = address else { return pattern.occurs_in(&text) };
+
+            // The name before the brackets can be an address too.
+            let mut others = split_names(&text).filter(|word| word.contains('@'));
+            pattern.occurs_in(address) || others.any(|other| pattern.occurs_in(other))
         })
     }
 }
@@ -97,6 +101,7 @@ mod tests {
             ("sam@example.com", "agent 7 of sam@example.com (via chat)", true),
             ("sam@example.com", "user:sam@example.com", true),
             ("sam@example.com", "Sam <U024BE7LH>", true),
+            ("sam@example.com", "sam@example.com <agent@bots.example>", true),
             ("sam+ci@example.com", "sam+ci@example.com", true),
             ("sam", "sam@other.example", true),
             ("sam", "uid=sam,ou=people", true),
