@@ -93,7 +93,10 @@ impl ApprovalService {
         let caller = self.renewed(caller)?;
         caller.scope_for(Rpc::RequireApproval, namespace).ok_or(Error::ApprovalNotFound)?;
 
-        let found = self.store.of(&caller).approval(namespace, *id).await?;
+        // After lost commits, an operation that has run would look approved and unused.
+        let store = self.store.of(&caller);
+        store.check_nothing_is_lost()?;
+        let found = store.approval(namespace, *id).await?;
         let own = found.map(|view| view.approval).filter(|approval| {
             let operation = &approval.request.operation;
             operation.requested_by == *caller.principal() && is_match(&caller, operation)

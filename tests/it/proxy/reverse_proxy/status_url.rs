@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{DELETE, ROUTES, ReverseProxyApi};
 use crate::{
     metrics::until_waiting,
+    poll::eventually,
     proxy::envoy::HELD,
     raw_http::{Answer, send},
     reverse_proxy::ReverseProxy,
@@ -90,6 +91,22 @@ async fn every_other_ending_wakes_the_status_and_is_named() {
         until_waiting(admin, 0).await;
     }
     assert_eq!(api.alice.listed().await.len(), 5);
+}
+
+#[tokio::test]
+async fn status_invites_no_repeat_while_the_database_has_lost_commits() {
+    let api = ReverseProxyApi::new().await;
+    let proxy = api.proxy().await;
+    let held = proxy.send(DELETE, &[], "").await;
+    api.alice.approve(&held.id()).await;
+
+    api.database.execute("INSERT INTO approval_authority.new_history DEFAULT VALUES").await;
+
+    let status = status_request(&held);
+    eventually("the status is unavailable", async || {
+        proxy.send(&status, &[], "").await.status == 503
+    })
+    .await;
 }
 
 #[tokio::test]
