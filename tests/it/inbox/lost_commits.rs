@@ -24,7 +24,8 @@ async fn every_page_warns_and_an_approval_may_have_run() {
     .await;
 
     for path in ["/", "/history", "/insights", "/stop", "/stops"] {
-        check(&reader.read(path).await, &[WARNING], &["not used yet</span>"]);
+        let (_, page) = reader.send(reader.client.get(site.url(path))).await;
+        check(&page, &[WARNING], &["not used yet</span>"]);
     }
     let shown = [WARNING, "cannot be used", "may already have run"];
     check(&reader.read(&page).await, &shown, &["not used yet", "can run once"]);
