@@ -7,7 +7,7 @@ use std::{
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::error::Error;
-use approval_limits::{Limit, Limiter, Permit, Refusal};
+use approval_limits::{Limit, LimitExceeded, Limiter, Permit};
 use approval_runtime::connections::{BusyGuard, ConnectionHandle};
 use parking_lot::Mutex;
 
@@ -85,7 +85,9 @@ impl CallSlot {
         let held = *self.held.lock();
         let more = self.counted(held + bytes) - self.counted(held);
         if more > 0 && !self.pool.memory.lock().has_room(&self.principal, more) {
-            return Err(Refusal::Principal(self.pool.memory_limit).report(self.principal.as_ref()));
+            return Err(
+                LimitExceeded::Principal(self.pool.memory_limit).report(self.principal.as_ref())
+            );
         }
         Ok(self.charge(bytes))
     }
@@ -101,7 +103,9 @@ impl CallSlot {
     pub(super) fn check_filter(&self, bytes: usize) -> Result<(), Error> {
         let share = Limit::FilterMemory.size(self.pool.limiter.capacity()).share;
         if self.counted(bytes) > 0 && self.pool.memory.lock().held_by(&self.principal) > share {
-            return Err(Refusal::Principal(Limit::FilterMemory).report(self.principal.as_ref()));
+            return Err(
+                LimitExceeded::Principal(Limit::FilterMemory).report(self.principal.as_ref())
+            );
         }
         Ok(())
     }

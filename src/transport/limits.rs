@@ -3,7 +3,7 @@
 use std::{num::NonZero, sync::Arc, thread::available_parallelism, time::Duration};
 
 use approval_api::names::Principal;
-use approval_limits::{Capacity, Limit, Limiter, Permit, Refusal, WeakMap};
+use approval_limits::{Capacity, Limit, LimitExceeded, Limiter, Permit, WeakMap};
 use approval_runtime::connections::ConnectionHandle;
 use parking_lot::Mutex;
 
@@ -73,7 +73,7 @@ impl CallLimits {
         &self,
         principal: &Principal,
         connection: &Arc<ConnectionHandle>,
-    ) -> Result<Arc<CallSlot>, Refusal> {
+    ) -> Result<Arc<CallSlot>, LimitExceeded> {
         let permit = self.limiter.share(Limit::Calls, principal).try_acquire()?;
         Ok(Arc::new(self.calls.slot(Some(principal), Some(permit), connection)))
     }
@@ -82,7 +82,7 @@ impl CallLimits {
         &self,
         principal: &Principal,
         connection: &Arc<ConnectionHandle>,
-    ) -> Result<Arc<CallSlot>, Refusal> {
+    ) -> Result<Arc<CallSlot>, LimitExceeded> {
         let permit = self.limiter.share(Limit::Streams, principal).try_acquire()?;
 
         let address = Arc::as_ptr(connection).addr() as u64;
@@ -110,10 +110,10 @@ impl CallLimits {
         limit: Option<Limit>,
         bytes: usize,
         connection: &Arc<ConnectionHandle>,
-    ) -> Result<Arc<CallSlot>, Refusal> {
+    ) -> Result<Arc<CallSlot>, LimitExceeded> {
         let permit = limit.map(|limit| self.limiter.total(limit).try_acquire()).transpose()?;
         if limit.is_some() && !self.calls.memory.lock().has_room(&None, bytes) {
-            return Err(Refusal::Server(Limit::Memory));
+            return Err(LimitExceeded::Server(Limit::Memory));
         }
 
         let mut slot = self.calls.slot(None, permit, connection);

@@ -3,7 +3,7 @@
 use std::{error, sync::Arc, time::Duration};
 
 use approval_api::names::Principal;
-use approval_limits::{Limit, Limiter, Refusal};
+use approval_limits::{Limit, LimitExceeded, Limiter};
 use approval_runtime::listener::Peer;
 use tonic::{body::Body, codegen::Bytes};
 
@@ -31,7 +31,7 @@ impl PageLimits {
         limit: Limit,
         person: &Principal,
         peer: &Peer,
-    ) -> Result<Arc<CallSlot>, Refusal> {
+    ) -> Result<Arc<CallSlot>, LimitExceeded> {
         let permit = self.0.limiter.share(limit, person).try_acquire()?;
         Ok(Arc::new(self.0.slot(Some(person), Some(permit), &peer.connection)))
     }

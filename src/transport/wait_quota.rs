@@ -2,7 +2,7 @@
 //! read. Each kind may take half of a principal's calls, and both together three quarters.
 
 use approval_api::names::{Namespace, Principal};
-use approval_limits::{Limit, Limiter, Permit, Refusal};
+use approval_limits::{Limit, LimitExceeded, Limiter, Permit};
 use approval_runtime::telemetry::metrics::METRICS;
 use parking_lot::Mutex;
 
@@ -38,14 +38,14 @@ impl WaitQuota {
     }
 
     /// Lets a read wait for its turn. The limit falls while others use much of the server.
-    pub(super) fn queue_read(&self, principal: &Principal) -> Result<Permit, Refusal> {
+    pub(super) fn queue_read(&self, principal: &Principal) -> Result<Permit, LimitExceeded> {
         let limiter = self.0.lock();
         let calls = limiter.share(Limit::Calls, principal).current_max();
         let waits = limiter.share(Limit::WaitingCalls, principal);
         let reads = limiter.share(Limit::QueuedReads, principal);
 
         if reads.used() >= max_waiting(calls, waits.used()) {
-            return Err(Refusal::Principal(Limit::QueuedReads));
+            return Err(LimitExceeded::Principal(Limit::QueuedReads));
         }
         reads.try_acquire()
     }

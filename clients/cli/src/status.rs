@@ -156,7 +156,7 @@ fn pending(count: i32, is_only_requester: bool, authority: &Authority) -> String
 
 fn stopped(stop: &Stop, names: &WorkspaceNames) -> String {
     let what = names.stop_scope(stop);
-    let by = display::Actor::of_stop(stop).name().to_owned();
+    let by = display::ActorName::of_stop(stop).name().to_owned();
     let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());
     format!(

@@ -265,8 +265,8 @@ errors! {
     /// The policy and tokens were reloaded after the caller's permissions were checked.
     #[error("the policy was reloaded during the call, so this attempt changed nothing; try again")]
     PolicyReloaded => Unavailable, "POLICY_RELOADED";
-    /// The total of the named limit is used up. `approval_limits::Refusal` creates this error and
-    /// the next, so that they are counted and logged.
+    /// The total of the named limit is used up. `approval_limits::LimitExceeded` creates this error
+    /// and the next, so that they are counted and logged.
     #[error("the server is overloaded (limit: {0}); try again later, or use another server")]
     Overloaded(&'static str) => Unavailable, "OVERLOADED";
     /// The principal's share of the named limit is used up.

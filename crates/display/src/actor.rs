@@ -15,9 +15,9 @@ const SUBJECT_END_CHARS: usize = 6;
 
 const MAX_ROW_ALIAS_CHARS: usize = 40;
 
-/// Somebody who has acted. Both names are [`quoted`].
+/// How to name somebody who has acted. Both names are [`quoted`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Actor {
+pub struct ActorName {
     /// The identity, which may be opaque: `corp:00u1abcd`.
     pub principal: String,
     /// The name that people know: `sam@corp.example`. Empty if none is stored. Most views show it
@@ -25,7 +25,7 @@ pub struct Actor {
     pub alias: String,
 }
 
-impl Actor {
+impl ActorName {
     /// Somebody who has acted on this approval. The requester gets no alias, because it may have
     /// chosen it. Empty if the approval was erased.
     pub fn of(approval: &Approval, principal: &str, alias: &str) -> Self {
@@ -200,8 +200,8 @@ mod tests {
 
     #[test]
     fn only_a_slack_user_is_shown_via_slack() {
-        assert_eq!(Actor::new("slack:U1", "sam@x").name(), "sam@x via Slack");
-        assert_eq!(Actor::new("corp:00u1", "sam@x via Slack").name(), "\"sam@x via Slack\"");
+        assert_eq!(ActorName::new("slack:U1", "sam@x").name(), "sam@x via Slack");
+        assert_eq!(ActorName::new("corp:00u1", "sam@x via Slack").name(), "\"sam@x via Slack\"");
     }
 
     #[test]
@@ -217,8 +217,8 @@ mod tests {
     #[test]
     fn alias_is_quoted_and_never_replaces_the_requester() {
         let approval = Approval { requested_by: "corp:00u3".to_owned(), ..Default::default() };
-        assert_eq!(Actor::of(&approval, "corp:00u1", "sam, kim").name(), "\"sam, kim\"");
-        assert_eq!(Actor::of(&approval, "corp:00u2", "").name(), "corp:00u2");
-        assert_eq!(Actor::of(&approval, "corp:00u3", "sam").name(), "corp:00u3");
+        assert_eq!(ActorName::of(&approval, "corp:00u1", "sam, kim").name(), "\"sam, kim\"");
+        assert_eq!(ActorName::of(&approval, "corp:00u2", "").name(), "corp:00u2");
+        assert_eq!(ActorName::of(&approval, "corp:00u3", "sam").name(), "corp:00u3");
     }
 }

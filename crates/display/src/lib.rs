@@ -5,7 +5,7 @@
 
 pub use self::{
     actor::{
-        Actor, ERASED_REQUESTER, RowRequester, join_names, requester, requester_with_alias,
+        ActorName, ERASED_REQUESTER, RowRequester, join_names, requester, requester_with_alias,
         subject, user_or_you, verdict_groups,
     },
     eligibility::ineligible,

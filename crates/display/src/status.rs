@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 
 use crate::{
-    Actor,
+    ActorName,
     outcome::{allows_retry, close_time, result, was_stopped, why_cancelled, why_expired},
     quorum,
     time::time_left,
@@ -22,7 +22,7 @@ pub struct StatusLine {
     /// What happened: `denied`.
     pub word: &'static str,
     /// Who acted. Empty if the authority acted, nobody has yet, or the name was erased.
-    pub by: Actor,
+    pub by: ActorName,
     /// When it happened. `None` for the state of an open approval.
     pub time: Option<ProtoTimestamp>,
     /// More details: `result: succeeded`.
@@ -38,7 +38,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> StatusLine {
         let stop = approval.reader_view.as_ref().and_then(|view| view.stop.as_ref());
         return StatusLine {
             word: "stopped",
-            by: stop.map(Actor::of_stop).unwrap_or_default(),
+            by: stop.map(ActorName::of_stop).unwrap_or_default(),
             time: approval.close_time,
             note: String::new(),
             reason: stop.map(|stop| stop.reason.clone()).unwrap_or_default(),
@@ -99,7 +99,7 @@ pub fn state_with_expiry(approval: &Approval, left: String) -> StatusLine {
 
     StatusLine {
         word: outcome_word(approval),
-        by: Actor::of(approval, &approval.closed_by, &approval.closed_by_alias),
+        by: ActorName::of(approval, &approval.closed_by, &approval.closed_by_alias),
         time: close_time(approval),
         note,
         reason: approval.close_reason.clone(),
@@ -137,7 +137,7 @@ pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
     };
     Some(StatusLine {
         word,
-        by: Actor::of(approval, actor, actor_alias),
+        by: ActorName::of(approval, actor, actor_alias),
         time: *time,
         note: String::new(),
         reason: note.clone(),
@@ -161,7 +161,7 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = StatusLine> {
     let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     given.map(|verdict| StatusLine {
         word: "approved",
-        by: Actor::of(approval, &verdict.approver, &verdict.approver_alias),
+        by: ActorName::of(approval, &verdict.approver, &verdict.approver_alias),
         time: verdict.time,
         note: if verdict.signed_with_passkey { SIGNED.to_owned() } else { String::new() },
         reason: verdict.reason.clone(),

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use approval_api::names::Principal;
 use approval_core::error::Error;
-use approval_limits::{Limit, Permit, Refusal, Share};
+use approval_limits::{Limit, LimitExceeded, Permit, Share};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -113,7 +113,7 @@ impl CallState {
         let state = self.0.lock();
         match state.queued_at {
             Some(limit) if error == Error::TimedOut && !state.is_database_stalled() => {
-                Refusal::Principal(limit).report(principal)
+                LimitExceeded::Principal(limit).report(principal)
             }
             _ => error,
         }

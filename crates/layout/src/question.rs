@@ -5,7 +5,7 @@ use approval_api::{
     escape::{prose, quoted},
     proto::{ActionPolicy, Approval, Notice, NoticeKind},
 };
-use approval_display::{Actor, context::rule_for, notices, reasons};
+use approval_display::{ActorName, context::rule_for, notices, reasons};
 
 use crate::comparison::Comparison;
 
@@ -50,7 +50,7 @@ impl Question {
             question.comparison = Some(Comparison::with_sent_back(earlier_context, context, &rule));
         }
         if question.workspaces.is_none() && question.comparison.is_none() {
-            let asker = Actor::of(earlier, &earlier.closed_by, &earlier.closed_by_alias);
+            let asker = ActorName::of(earlier, &earlier.closed_by, &earlier.closed_by_alias);
             let name =
                 if reader == Some(earlier.closed_by.as_str()) { "you" } else { asker.name() };
             question.unchanged = Some(format!("Nothing has changed since {name} asked"));

@@ -1,7 +1,7 @@
 //! The limits on calls, reads, streams, pages and database connections.
 //!
 //! [`Limit`] is the table. Work gets its owner's [`Share`] of a limit from a [`Limiter`], and holds
-//! a [`Permit`] while it runs. A [`Refusal`] is counted and logged when it becomes an error.
+//! a [`Permit`] while it runs. A [`LimitExceeded`] is counted and logged when it becomes an error.
 //!
 //! A *turn* is a permit for expensive work. A call holds at most one, and never while it waits for
 //! the executor, a log's lock, a decision or its client. Middleware takes the turn for calls
@@ -26,7 +26,7 @@ mod weak_map;
 
 pub use self::{
     limiter::{Limiter, Permit, Share},
-    refusal::Refusal,
+    refusal::LimitExceeded,
     table::*,
     weak_map::WeakMap,
 };

@@ -16,7 +16,7 @@ use tokio::{
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    refusal::{Refusal, register_counters},
+    refusal::{LimitExceeded, register_counters},
     table::{Capacity, Limit, UNLIMITED, WhenFull},
     weak_map::WeakMap,
 };
@@ -132,22 +132,22 @@ impl Share {
     }
 
     /// A permit of a limit that does not queue.
-    pub fn try_acquire(&self) -> Result<Permit, Refusal> {
+    pub fn try_acquire(&self) -> Result<Permit, LimitExceeded> {
         debug_assert!(matches!(self.limit.when_full(), WhenFull::Refuse | WhenFull::Degrade));
         // Otherwise two calls could refuse each other.
         let _exclusive = self.limiter.quota(self.limit).shares.lock();
 
         let used = self.used();
         let own = self.own.clone().map(Semaphore::try_acquire_owned).transpose();
-        let own = own.map_err(|_| Refusal::Principal(self.limit))?;
+        let own = own.map_err(|_| LimitExceeded::Principal(self.limit))?;
 
         // However many permits an owner takes, at least as many stay free for others. So calls
         // that wait for a decision cannot lock out the approver.
         if used >= free_permits(&self.total) {
-            return Err(Refusal::Server(self.limit));
+            return Err(LimitExceeded::Server(self.limit));
         }
         let total = self.total.clone().map(Semaphore::try_acquire_owned).transpose();
-        let total = total.map_err(|_| Refusal::Server(self.limit))?;
+        let total = total.map_err(|_| LimitExceeded::Server(self.limit))?;
         Ok(Permit { share: self.clone(), has_queued: false, _permits: [total, own] })
     }
 
@@ -235,10 +235,10 @@ mod tests {
 
         let first = alice.try_acquire().unwrap();
         let _second = alice.try_acquire().unwrap();
-        assert_eq!(alice.try_acquire().err(), Some(Refusal::Principal(Limit::Calls)));
+        assert_eq!(alice.try_acquire().err(), Some(LimitExceeded::Principal(Limit::Calls)));
 
         let _third = bob.try_acquire().unwrap();
-        assert_eq!(bob.try_acquire().err(), Some(Refusal::Server(Limit::Calls)));
+        assert_eq!(bob.try_acquire().err(), Some(LimitExceeded::Server(Limit::Calls)));
         assert_eq!(bob.used(), 1);
 
         drop(first);

@@ -17,14 +17,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason that work got no permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Refusal {
+pub enum LimitExceeded {
     /// The caller has used up its share.
     Principal(Limit),
     /// Too little of the total is left.
     Server(Limit),
 }
 
-impl Refusal {
+impl LimitExceeded {
     /// Counts and logs the refusal, and returns the error for the caller.
     pub fn report(self, principal: Option<&Principal>) -> Error {
         let (scope, name, error) = match self {
@@ -48,7 +48,7 @@ impl Refusal {
     }
 
     fn should_log(self, now: Instant) -> bool {
-        static NEXT_LINE: Mutex<BTreeMap<Refusal, Instant>> = Mutex::new(BTreeMap::new());
+        static NEXT_LINE: Mutex<BTreeMap<LimitExceeded, Instant>> = Mutex::new(BTreeMap::new());
         let mut next_line = NEXT_LINE.lock();
         let is_due = next_line.get(&self).is_none_or(|due| now >= *due);
         if is_due {
@@ -73,12 +73,12 @@ mod tests {
 
     #[test]
     fn flood_at_one_limit_is_logged_once_a_second_and_hides_no_other_limit() {
-        let flood = Refusal::Principal(Limit::Reads);
+        let flood = LimitExceeded::Principal(Limit::Reads);
         let now = Instant::now();
 
         assert!(flood.should_log(now));
         assert!(!flood.should_log(now + LOG_INTERVAL / 2));
-        assert!(Refusal::Principal(Limit::Streams).should_log(now + LOG_INTERVAL / 2));
+        assert!(LimitExceeded::Principal(Limit::Streams).should_log(now + LOG_INTERVAL / 2));
         assert!(flood.should_log(now + LOG_INTERVAL));
     }
 }

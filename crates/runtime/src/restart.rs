@@ -36,12 +36,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn panicking_work_is_restarted_until_it_completes() {
-        let turns = Cell::new(0);
+        let attempts = Cell::new(0);
         let work = async || {
             tokio::task::yield_now().await;
-            turns.set(turns.get() + 1);
-            assert!(turns.get() > 2, "a fault");
-            turns.get()
+            attempts.set(attempts.get() + 1);
+            assert!(attempts.get() > 2, "a fault");
+            attempts.get()
         };
         assert_eq!(restart_on_panic("a test", work).await, 3);
         assert_eq!(METRICS.task_restarts.with_label_values(&["a test"]).get(), 2);

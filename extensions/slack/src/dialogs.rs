@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
-    modal::{Link, Modal, REASON_ID, Shown},
+    modal::{Link, Modal, REASON_ID, ShownRequest},
     press::{Choice, Press},
     review::{Review, state},
 };
@@ -43,7 +43,7 @@ pub(crate) struct Dialogs {
 }
 
 /// Why a press had no effect, or may have had none.
-enum Refusal {
+enum PressError {
     /// Slack does not vouch for the user. Continues a sentence after "because".
     Unidentified(String),
     Unlisted {
@@ -55,7 +55,7 @@ enum Refusal {
     Service(Error),
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for PressError {
     fn from(error: Error) -> Self {
         Self::Service(error)
     }
@@ -124,7 +124,7 @@ impl Dialogs {
         let Opened { view } = self.api.call("views.open", &arguments).await?;
 
         let review = match self.identify(user_id, team).await {
-            Ok(caller) => self.review(&caller, namespace, *id).await.map_err(Refusal::from),
+            Ok(caller) => self.review(&caller, namespace, *id).await.map_err(PressError::from),
             Err(refusal) => Err(refusal),
         };
         let review = match review {
@@ -146,7 +146,13 @@ impl Dialogs {
     }
 
     /// Tries to record a verdict, and returns the dialog that says what happened.
-    async fn outcome(&self, user_id: &str, shown: &Shown, choice: &Choice, team: &Team) -> Modal {
+    async fn outcome(
+        &self,
+        user_id: &str,
+        shown: &ShownRequest,
+        choice: &Choice,
+        team: &Team,
+    ) -> Modal {
         let modal = match self.decide(user_id, shown, choice, team).await {
             Ok(approval) => Modal::default()
                 .heading(match choice {
@@ -158,7 +164,7 @@ impl Dialogs {
                     ("State", state(&approval)),
                     ("Warning", no_longer_gated(&approval).unwrap_or_default().message),
                 ]),
-            Err(Refusal::Service(Error::OutcomeUnknown)) => Modal::default()
+            Err(PressError::Service(Error::OutcomeUnknown)) => Modal::default()
                 .heading("Your decision may have been recorded")
                 .paragraph("The database did not confirm it. Check the request."),
             Err(refusal) => refusal.explain(Modal::default().heading(NOT_RECORDED), user_id),
@@ -169,10 +175,10 @@ impl Dialogs {
     async fn decide(
         &self,
         user_id: &str,
-        shown: &Shown,
+        shown: &ShownRequest,
         choice: &Choice,
         team: &Team,
-    ) -> Result<Approval, Refusal> {
+    ) -> Result<Approval, PressError> {
         let caller = self.identify(user_id, team).await?;
 
         let (decision, reason, allow_retry) = match choice {
@@ -189,8 +195,8 @@ impl Dialogs {
                     {
                         return Err(Error::Stale.into());
                     }
-                    Ok(_) => return Err(Refusal::NotOffered(NOT_OFFERED.to_owned())),
-                    Err(why) => return Err(Refusal::NotOffered(why)),
+                    Ok(_) => return Err(PressError::NotOffered(NOT_OFFERED.to_owned())),
+                    Err(why) => return Err(PressError::NotOffered(why)),
                 }
                 (Decision::Approve, "", false)
             }
@@ -200,7 +206,7 @@ impl Dialogs {
             }
         };
 
-        let Shown { namespace, id, request_hash, last_run_id, .. } = shown;
+        let ShownRequest { namespace, id, request_hash, last_run_id, .. } = shown;
         let verdict = FieldParser::run(|fields| {
             NewVerdict::parse(
                 fields,
@@ -215,7 +221,7 @@ impl Dialogs {
     }
 
     /// Nothing is cached, so a deactivated user cannot use a dialog that is still open.
-    async fn identify(&self, user_id: &str, team: &Team) -> Result<Caller, Refusal> {
+    async fn identify(&self, user_id: &str, team: &Team) -> Result<Caller, PressError> {
         #[derive(Deserialize)]
         struct Found {
             user: Member,
@@ -225,21 +231,21 @@ impl Dialogs {
             Ok(found) => found.user,
             Err(why) => {
                 tracing::warn!(%why, user_id, "cannot look up a Slack user");
-                return Err(Refusal::Unidentified(format!("looking you up failed: {why}")));
+                return Err(PressError::Unidentified(format!("looking you up failed: {why}")));
             }
         };
         if !member.is_full_member_of(team) {
             let why = "you are not an active, full member of this Slack workspace";
-            return Err(Refusal::Unidentified(why.to_owned()));
+            return Err(PressError::Unidentified(why.to_owned()));
         }
         let Some(address) = member.address() else {
             let why = "Slack reports no e-mail address for you";
-            return Err(Refusal::Unidentified(why.to_owned()));
+            return Err(PressError::Unidentified(why.to_owned()));
         };
 
         self.users.caller(user_id, address, Timestamp::now()).map_err(|why| {
             tracing::info!(%why, user_id, "refused a Slack user");
-            Refusal::Unlisted { why, address: address.to_owned() }
+            PressError::Unlisted { why, address: address.to_owned() }
         })
     }
 
@@ -278,7 +284,7 @@ impl Dialogs {
     }
 }
 
-impl Refusal {
+impl PressError {
     /// Adds the cause to a dialog. An operator needs the user's principal to fix most of them.
     fn explain(self, modal: Modal, user_id: &str) -> Modal {
         let principal = quoted(&format!("slack:{user_id}"));

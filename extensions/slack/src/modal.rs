@@ -16,7 +16,7 @@ pub(crate) const CHANGE_ID: &str = "change";
 
 /// What a dialog has shown, and to whom. Slack returns it with each press.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shown {
+pub(crate) struct ShownRequest {
     pub(crate) user_id: String,
     pub(crate) namespace: Namespace,
     pub(crate) id: Uuid,
@@ -38,7 +38,7 @@ pub(crate) enum Link {
 #[derive(Default)]
 pub(crate) struct Modal {
     blocks: Vec<Value>,
-    shown: Option<Shown>,
+    shown: Option<ShownRequest>,
     has_deny: bool,
 }
 
@@ -91,7 +91,7 @@ impl Modal {
     }
 
     /// A dialog needs this before any of its buttons works.
-    pub(crate) fn about(self, shown: Shown) -> Self {
+    pub(crate) fn about(self, shown: ShownRequest) -> Self {
         Self { shown: Some(shown), ..self }
     }
 

@@ -6,13 +6,13 @@
 use approval_slack_api::{REVIEW_ACTION_ID, ReviewTarget};
 use serde_json::Value;
 
-use crate::modal::{APPROVE_ID, CHANGE_ID, REASON_ID, Shown};
+use crate::modal::{APPROVE_ID, CHANGE_ID, REASON_ID, ShownRequest};
 
 pub(crate) enum Press {
     /// *Review*, in a message.
     Review { user_id: String, trigger_id: String, target: ReviewTarget },
     /// A button of a dialog. `shown` is `None` if the dialog offered this user no decision.
-    Decide { user_id: String, view_id: String, shown: Option<Shown>, choice: Choice },
+    Decide { user_id: String, view_id: String, shown: Option<ShownRequest>, choice: Choice },
 }
 
 pub(crate) enum Choice {
@@ -46,7 +46,7 @@ impl Press {
 
         let view_id = view["id"].as_str()?.to_owned();
         let metadata = view["private_metadata"].as_str().unwrap_or_default();
-        let shown = serde_json::from_str::<Shown>(metadata).ok();
+        let shown = serde_json::from_str::<ShownRequest>(metadata).ok();
         let shown = shown.filter(|shown| shown.user_id == user_id);
         Some(Self::Decide { user_id, view_id, shown, choice })
     }
@@ -63,8 +63,8 @@ mod fuzz_tests {
     use super::*;
     use crate::modal::Modal;
 
-    fn shown(id: u128) -> Shown {
-        Shown {
+    fn shown(id: u128) -> ShownRequest {
+        ShownRequest {
             user_id: "U1".to_owned(),
             namespace: Namespace::default_namespace(),
             id: Uuid::from_u128(id),

@@ -19,13 +19,13 @@ use approval_service::{
 };
 use uuid::Uuid;
 
-use crate::modal::{Link, Modal, Shown};
+use crate::modal::{Link, Modal, ShownRequest};
 
 /// All strings are escaped, except those in `approval`.
 pub(crate) struct Review {
     pub(crate) approval: ChatApproval,
     /// What a dialog for this person shows now.
-    pub(crate) shown: Shown,
+    pub(crate) shown: ShownRequest,
     /// The parameters if the person may approve here, or else the sentences that say why not.
     pub(crate) parameters: Result<Parameters, String>,
     effect: String,
@@ -119,7 +119,7 @@ impl Review {
         };
 
         Self {
-            shown: Shown {
+            shown: ShownRequest {
                 user_id: caller.principal().subject().to_owned(),
                 namespace: request.request.namespace.clone(),
                 id: request.id(),
@@ -191,7 +191,7 @@ impl Review {
         if !self.may_deny {
             return modal;
         }
-        let shown = Shown { has_approve: false, ..self.shown.clone() };
+        let shown = ShownRequest { has_approve: false, ..self.shown.clone() };
         modal.deny_form(self.may_ask_for_change).about(shown)
     }
 }

@@ -121,7 +121,7 @@ pub(super) fn list(stops: &[Stop]) -> String {
 fn describe(stop: &Stop) -> String {
     let stop = convert::stop(stop);
     let what = display::StopScope { namespace: None, ..display::StopScope::of(&stop) };
-    let by = display::Actor::of_stop(&stop).name_and_principal();
+    let by = display::ActorName::of_stop(&stop).name_and_principal();
     let reason = Visible(&stop.reason);
     format!("{}: {what}, stopped by {by}: {reason}", stop.namespace)
 }

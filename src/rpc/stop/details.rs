@@ -51,7 +51,7 @@ impl ApprovalService {
             && let Ok(Some(alias)) =
                 timeout(ALIAS_TIMEOUT, self.stopper_alias(*id, lister, namespace)).await
         {
-            *by = approval_display::Actor::new(by, alias.as_str()).name_and_principal();
+            *by = approval_display::ActorName::new(by, alias.as_str()).name_and_principal();
         }
         error
     }

@@ -16,7 +16,7 @@ use approval_core::{
 };
 use approval_display::{stop_input::StopInput, stop_warning};
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
-use approval_limits::{Limit, Refusal};
+use approval_limits::{Limit, LimitExceeded};
 use approval_store::Store;
 use jiff::Timestamp;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -151,7 +151,9 @@ impl ApprovalService {
         // them.
         caller.confirm_all(Timestamp::now())?;
         if self.stops.has_sweep_backlog(stop) {
-            return Err(Refusal::Principal(Limit::ResumedStops).report(Some(caller.principal())));
+            return Err(
+                LimitExceeded::Principal(Limit::ResumedStops).report(Some(caller.principal()))
+            );
         }
 
         // During the wait for the lock, the caller may give up, lose their role or be stopped, and

@@ -11,7 +11,7 @@ use approval_client::{
     subscribe::{Message, SubscriptionError},
 };
 use approval_display as display;
-use approval_display::{Actor, json, requester};
+use approval_display::{ActorName, json, requester};
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 
@@ -210,7 +210,7 @@ fn workspace_line(
 
 fn stop_line(event: &Event, stop: &Stop, names: &WorkspaceNames) -> String {
     let kind = if event.r#type() == EventType::Resumed { "resumed" } else { "stopped" };
-    let actor = Actor::new(&event.actor, &event.actor_alias);
+    let actor = ActorName::new(&event.actor, &event.actor_alias);
     let details = with_note(after("by ", actor.name()), &event.note);
     let time = times::date(event.time);
     let what = names.stop_scope(stop);
@@ -231,7 +231,7 @@ fn allowed_line(event: &Event, used: &BudgetUse, names: &WorkspaceNames) -> Stri
 }
 
 fn approval_line(event: &Event, approval: &Approval, names: &WorkspaceNames) -> String {
-    let by = after("by ", Actor::of(approval, &event.actor, &event.actor_alias).name());
+    let by = after("by ", ActorName::of(approval, &event.actor, &event.actor_alias).name());
     let details = match event.r#type() {
         EventType::Requested => requested(approval),
         EventType::Escalated => format!("to {}", names.label(&event.workspace_id)),

@@ -13,7 +13,7 @@ use tonic::codegen::Bytes;
 
 use super::intercept::Interceptor;
 
-/// How long a cancelled call keeps its turn. Servers send no response to it, but often finish it.
+/// How long a cancelled call keeps the run lock. Servers send no response, but often finish it.
 pub(super) const CANCEL_GRACE: Duration = Duration::from_secs(2);
 
 // The evidence for the result of an approved call that has no response.

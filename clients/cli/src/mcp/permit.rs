@@ -24,8 +24,8 @@ const MAX_CHECK_WAIT: Duration = Duration::from_secs(30);
 /// The shortest time between two waiting checks. A server that shuts down answers them at once.
 pub(super) const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long after the end of its wait an approved call may still get its turn.
-const TURN_GRACE: Duration = Duration::from_secs(5);
+/// How long after the end of its wait an approved call may still get the run lock.
+const RUN_LOCK_GRACE: Duration = Duration::from_secs(5);
 
 /// A tool call that has not been forwarded yet.
 pub(super) struct Call {
@@ -80,13 +80,13 @@ impl Call {
 /// Permission to forward a call.
 pub(super) struct Permit<'a> {
     pub(super) approval: Option<ApprovalName>,
-    pub(super) turn: Option<MutexGuard<'a, ()>>,
+    pub(super) run_lock: Option<MutexGuard<'a, ()>>,
 }
 
 /// Why a call may not be forwarded, with the message for the model.
 pub(super) enum NoPermit {
     Refused(String),
-    /// It is pending, another call has the turn, or the authority is unavailable.
+    /// It is pending, another call has the run lock, or the authority is unavailable.
     NotYet(String),
 }
 
@@ -94,14 +94,14 @@ pub(super) struct Permits {
     pub(super) checker: Checker,
     /// Held from the consumption of an approval to the call's response. The client sent these calls
     /// at different times, and servers lose writes if they arrive together.
-    turn: Mutex<()>,
+    run_lock: Mutex<()>,
     /// Aborts all waits.
     closed: CancellationToken,
 }
 
 impl Permits {
     pub(super) fn new(checker: Checker, closed: CancellationToken) -> Self {
-        Self { checker, turn: Mutex::default(), closed }
+        Self { checker, run_lock: Mutex::default(), closed }
     }
 
     pub(super) async fn check(&self, call: &Call, consumes: Consumes, wait: Duration) -> Checked {
@@ -116,21 +116,21 @@ impl Permits {
     ) -> Result<Permit<'_>, NoPermit> {
         loop {
             let (message, may_wait) = match checked {
-                Checked::Pass(approval) => return Ok(Permit { approval, turn: None }),
+                Checked::Pass(approval) => return Ok(Permit { approval, run_lock: None }),
                 Checked::Refused { message } => return Err(NoPermit::Refused(message)),
                 Checked::Ready { message, .. } if call.cancelled.is_cancelled() => (message, false),
-                // Nobody was asked, so the call was not delayed and needs no turn.
+                // Nobody was asked, so the call was not delayed and needs no run lock.
                 Checked::Ready { approval: None, .. } => {
                     checked = self.check(call, Consumes::Any, Duration::ZERO).await;
                     continue;
                 }
                 Checked::Ready { approval: Some(approval), message } => {
-                    let turn = self.take_turn(call, &approval, message).await?;
+                    let run_lock = self.acquire_run_lock(call, &approval, message).await?;
                     // Never abandoned halfway, so that each consumed approval gets a result.
                     checked = self.check(call, Consumes::Only(approval.id), Duration::ZERO).await;
                     match checked {
                         Checked::Pass(approval) => {
-                            return Ok(Permit { approval, turn: Some(turn) });
+                            return Ok(Permit { approval, run_lock: Some(run_lock) });
                         }
                         Checked::Unavailable { message } => {
                             call.request = Request::InDoubt(approval);
@@ -153,7 +153,7 @@ impl Permits {
                     log(format_args!("{}", ask_again::NOTICE));
                     call.request = Request::Lost;
                     call.request_id = Uuid::new_v4();
-                    (message, Instant::now() < call.deadline + TURN_GRACE)
+                    (message, Instant::now() < call.deadline + RUN_LOCK_GRACE)
                 }
             };
 
@@ -166,7 +166,7 @@ impl Permits {
     }
 
     /// Waits until no other approved call is running. `message` explains an abandoned wait.
-    async fn take_turn(
+    async fn acquire_run_lock(
         &self,
         call: &mut Call,
         approval: &ApprovalName,
@@ -178,7 +178,7 @@ impl Permits {
         }
         call.task_message = format!("Approval {id} was granted, but the call has not run yet.");
 
-        let next = timeout_at(call.deadline + TURN_GRACE, self.turn.lock());
+        let next = timeout_at(call.deadline + RUN_LOCK_GRACE, self.run_lock.lock());
         let next = self.unless_abandoned(call, next).await.ok_or(NoPermit::NotYet(message))?;
         next.map_err(|_| {
             NoPermit::NotYet(format!(

@@ -200,10 +200,10 @@ impl Session {
         }
 
         match self.permits.permit(&mut call, checked).await {
-            Ok(Permit { approval: Some(approval), turn }) => {
+            Ok(Permit { approval: Some(approval), run_lock }) => {
                 let execution = self.execute(&call, to_server).await;
                 // A task can run for hours, and its client may never ask for the result.
-                drop(turn);
+                drop(run_lock);
                 let report = match execution {
                     Execution::Ended(report) => report,
                     Execution::Task(result) => tokio::select! {

@@ -268,7 +268,7 @@ fn canonical(approval: &Approval) -> Result<Context, CommandFailure> {
 }
 
 /// `sam@corp.example (corp:00u1abcd) in dba`, with the groups that are stored in Sam's verdict.
-fn name_with_groups(approval: &Approval, actor: &display::Actor) -> String {
+fn name_with_groups(approval: &Approval, actor: &display::ActorName) -> String {
     let verdict = approval.verdicts.iter().find(|one| quoted(&one.approver) == actor.principal);
     let groups = verdict.map(|verdict| display::verdict_groups(verdict, quoted));
     actor.name_and_principal() + &after(" in ", &groups.unwrap_or_default())

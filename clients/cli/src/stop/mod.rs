@@ -132,7 +132,7 @@ async fn table(authority: &Authority, stops: &[Stopped]) -> Table<5> {
             short_id(&stop.id).to_owned(),
             names.stop_scope(stop).to_string(),
             times::date(stop.stop_time),
-            display::Actor::of_stop(stop).name().to_owned(),
+            display::ActorName::of_stop(stop).name().to_owned(),
             stop.reason.clone(),
         ]);
     }

@@ -43,7 +43,7 @@ impl StopLine {
     }
 
     pub(crate) fn creator(&self) -> Html {
-        text::person(&display::Actor::of_stop(&self.stop))
+        text::person(&display::ActorName::of_stop(&self.stop))
     }
 
     pub(crate) fn reason(&self) -> String {

@@ -2,7 +2,7 @@
 //! it. Two different names never look the same, because the stylesheet marks right-to-left ones.
 
 use approval_api::escape::{exact_line, is_mark, quoted};
-use approval_display::{Actor, subject};
+use approval_display::{ActorName, subject};
 use approval_policy::title::{Description, Style, short_uuid, workspace_label};
 use askama::filters::HtmlSafeOutput;
 
@@ -131,7 +131,7 @@ pub(crate) fn isolated_html(text: &str) -> Html {
 
 /// A person's alias, or else their principal without its authenticator. The tooltip has the whole
 /// principal.
-pub(crate) fn person(actor: &Actor) -> Html {
+pub(crate) fn person(actor: &ActorName) -> Html {
     let name = isolated_html(&actor.short_name());
     HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(&actor.principal).0, name.0))
 }

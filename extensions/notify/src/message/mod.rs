@@ -250,7 +250,7 @@ impl Message {
         };
 
         let alias = event.actor_alias.as_ref().map_or("", Alias::as_str);
-        let actor = display::Actor::new(event.actor.as_str(), alias);
+        let actor = display::ActorName::new(event.actor.as_str(), alias);
         let details = vec![
             names,
             ("By", escape(&actor.short_name())),

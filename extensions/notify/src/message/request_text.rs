@@ -139,7 +139,7 @@ fn actors(event: &Event, approval: &Approval) -> String {
     }
     let principal = event.actor.as_ref().map_or("", Principal::as_str);
     let alias = event.alias().map_or("", Alias::as_str);
-    display::Actor::of(approval, principal, alias).short_name()
+    display::ActorName::of(approval, principal, alias).short_name()
 }
 
 fn approvers(approval: &Approval) -> String {

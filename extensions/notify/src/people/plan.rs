@@ -43,7 +43,7 @@ fn stop(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
 /// A request's own message, a reminder or a direct message.
 fn separate_message(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
     let (id, unsent) = most_urgent(state, channel, now)?;
-    if state.posts.turn(id).is_some() { None } else { post(id, unsent, state, channel) }
+    if state.posts.failure_rank(id).is_some() { None } else { post(id, unsent, state, channel) }
 }
 
 /// One message for all requests that get none of their own.
@@ -64,7 +64,7 @@ fn digest(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
 /// this one. After any success, it has its usual priority again.
 fn failed_message(state: &State, channel: Capabilities, now: Instant) -> Option<Step> {
     let (id, unsent) = most_urgent(state, channel, now)?;
-    if state.posts.turn(id).is_some() { post(id, unsent, state, channel) } else { None }
+    if state.posts.failure_rank(id).is_some() { post(id, unsent, state, channel) } else { None }
 }
 
 /// Follow-ups get a message of their own only if no request is unsent, because a request takes them
@@ -94,7 +94,7 @@ fn edit_or_clear(state: &State, channel: Capabilities, now: Instant) -> Option<S
     }
     let editable = state.outdated.iter().filter(|one| one.is_edited(channel));
     editable
-        .min_by_key(|one| (state.edits.turn(one.id), one.is_pending))
+        .min_by_key(|one| (state.edits.failure_rank(one.id), one.is_pending))
         .map(|one| Step::Edit(one.id))
 }
 
@@ -108,9 +108,10 @@ fn most_urgent(state: &State, channel: Capabilities, now: Instant) -> Option<(Uu
 
     let separate = state.unsent.iter().filter(|(_, one)| !is_for_digest(one, state, channel, now));
     separate.map(|(id, one)| (*id, one)).min_by_key(|(id, one)| {
-        let turn = (state.posts.turn(*id), state.recipients.last_turn(&one.requested_by));
+        let fairness =
+            (state.posts.failure_rank(*id), state.recipients.last_served(&one.requested_by));
         let is_new_request = one.is_pending && !matches!(one.route, Some(Route::Reminder(_)));
-        (turn, !one.is_severe, !is_new_request, *id)
+        (fairness, !one.is_severe, !is_new_request, *id)
     })
 }
 

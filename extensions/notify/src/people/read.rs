@@ -47,7 +47,7 @@ pub(super) struct Reader<'a> {
     channel: Capabilities,
     /// How far each log was read, unless that is its saved cursor.
     positions: HashMap<Namespace, Position>,
-    /// The logs that the last read did not finish, in the order of their next turns.
+    /// The logs that the last read did not finish, in the order in which to continue.
     unread: VecDeque<(Namespace, Position)>,
     /// The logs whose last read found at least a page of events that may need no message.
     busy: HashSet<Namespace>,
@@ -174,14 +174,14 @@ impl<'a> Reader<'a> {
         }
 
         let deadline = Instant::now() + worker.delays.max_read_duration;
-        // Each log gets one turn despite the deadline, so that a restore's stops share a message.
-        let mut first_turns = self.unread.len();
+        // Each log is read once despite the deadline, so that a restore's stops share a message.
+        let mut first_reads = self.unread.len();
         while self.has_more(state)
-            && (first_turns > 0 || Instant::now() < deadline)
+            && (first_reads > 0 || Instant::now() < deadline)
             && !worker.draining.is_cancelled()
         {
             let count = self.unread.len().min(usize::from(MAX_READ_SIZE));
-            first_turns = first_turns.saturating_sub(count);
+            first_reads = first_reads.saturating_sub(count);
             let mut batch: Vec<_> = self.unread.drain(..count).collect();
             for (namespace, after) in &mut batch {
                 if Instant::now() < deadline && self.busy.remove(namespace) {

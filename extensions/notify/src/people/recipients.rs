@@ -53,7 +53,7 @@ pub(super) struct Recipients {
 struct Requester {
     /// When it first addressed each person, and whether that needed a lookup.
     addressed: BTreeMap<Addressee, (Instant, bool)>,
-    last_turn: Option<Instant>,
+    last_served: Option<Instant>,
 }
 
 impl Recipients {
@@ -94,12 +94,12 @@ impl Recipients {
     }
 
     /// When a principal's last message was attempted. The earliest goes next.
-    pub(super) fn last_turn(&self, principal: &Principal) -> Option<Instant> {
-        self.requesters.get(principal)?.last_turn
+    pub(super) fn last_served(&self, principal: &Principal) -> Option<Instant> {
+        self.requesters.get(principal)?.last_served
     }
 
-    pub(super) fn take_turn(&mut self, principal: &Principal, now: Instant) {
-        self.requesters.entry(principal.clone()).or_default().last_turn = Some(now);
+    pub(super) fn mark_served(&mut self, principal: &Principal, now: Instant) {
+        self.requesters.entry(principal.clone()).or_default().last_served = Some(now);
     }
 
     /// The result of a recent lookup: the user's id, or `None` if there is no such member.

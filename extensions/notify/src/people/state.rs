@@ -183,7 +183,7 @@ impl Retry {
     }
 
     /// A request's place among those that have failed. `None`, which sorts first, if it has not.
-    pub(super) fn turn(&self, id: Uuid) -> Option<usize> {
+    pub(super) fn failure_rank(&self, id: Uuid) -> Option<usize> {
         self.failed.iter().position(|failed| *failed == id)
     }
 
@@ -384,7 +384,7 @@ impl State {
                     self.attempts_before_next_stop =
                         if *overtakes_request { ATTEMPTS_BETWEEN_STOPS } else { 0 };
                 }
-                self.stops.end_turn(namespaces);
+                self.stops.move_to_back(namespaces);
             }
             Step::Post { id, route, .. } => {
                 match (route, self.unsent.get(id)) {
@@ -392,7 +392,7 @@ impl State {
                         self.own_messages.spend(now, now + self.delays.message_interval);
                     }
                     (Route::Direct(_), Some(unsent)) => {
-                        self.recipients.take_turn(&unsent.requested_by, now);
+                        self.recipients.mark_served(&unsent.requested_by, now);
                     }
                     _ => {}
                 }

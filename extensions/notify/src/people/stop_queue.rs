@@ -79,7 +79,7 @@ impl StopQueue {
     }
 
     /// Moves the events of some namespaces behind all others.
-    pub(super) fn end_turn(&mut self, namespaces: &[Namespace]) {
+    pub(super) fn move_to_back(&mut self, namespaces: &[Namespace]) {
         let namespaces: HashSet<&Namespace> = namespaces.iter().collect();
         self.0.sort_by_key(|stop| namespaces.contains(&stop.source.namespace));
     }
@@ -105,7 +105,7 @@ mod tests {
         iter::from_fn(|| {
             let (_, namespaces) = queue.next()?;
             queue.remove_sent(&namespaces);
-            queue.end_turn(&namespaces);
+            queue.move_to_back(&namespaces);
             Some((namespaces[0].as_str().parse().unwrap(), namespaces.len()))
         })
         .collect()

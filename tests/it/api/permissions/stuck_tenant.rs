@@ -8,7 +8,7 @@ use approval_client::proto::{
 use axum::http::StatusCode;
 use tokio::{task::JoinSet, time::timeout};
 
-use super::matrix::{Actor, CALLS, ROUTE, attempt};
+use super::matrix::{CALLS, ROUTE, RoleHolder, attempt};
 use crate::{
     database::Database,
     edit::{Edit, inline},
@@ -100,7 +100,7 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     database.until_waiting_for_locks(MAX_BLOCKED_CONNECTIONS).await;
 
     platform.put_workspace("here", "").await.unwrap();
-    let actor = Actor::new(server.address, "backend-2".to_owned()).await;
+    let actor = RoleHolder::new(server.address, "backend-2".to_owned()).await;
     for call in CALLS {
         let expected = match call {
             // The matrix makes these fail on purpose. Two have another row, and `Resume` follows.

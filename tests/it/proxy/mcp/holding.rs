@@ -49,7 +49,7 @@ async fn call_is_pending_after_the_wait_and_runs_once_when_it_is_repeated() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn approved_calls_take_turns_and_consume_only_in_their_turn() {
+async fn approved_calls_run_one_at_a_time_and_consume_only_then() {
     let tools = GatedTools::new().await;
     let mut client = tools.around_cat(&[]);
     let mut approvals = Vec::new();
@@ -74,7 +74,7 @@ async fn approved_calls_take_turns_and_consume_only_in_their_turn() {
         proto::OperationResult::Succeeded
     );
 
-    // Servers do not answer a cancelled call, so it must give up its turn by itself.
+    // Servers do not answer a cancelled call, so it must release the run lock by itself.
     tools.alice.approve(&approvals[3].id).await;
     client.passes(&cancellation(3)).await;
     assert_eq!(client.receive().await, write(4, "d.txt"));

@@ -46,9 +46,9 @@ pub(super) async fn run(
 ) {
     let mut unwithdrawn = None;
     match hold(permits, task, &mut call).await {
-        Ok(Permit { approval, turn }) => {
+        Ok(Permit { approval, run_lock }) => {
             let forwarded = Forwarded { connection, task, call: server_call, to_server };
-            let (ending, report) = forwarded.execute(turn).await;
+            let (ending, report) = forwarded.execute(run_lock).await;
             task.end(ending);
             if let Some(approval) = approval {
                 permits.checker.report(approval, report).await;
@@ -109,7 +109,7 @@ struct Forwarded<'a> {
 }
 
 impl Forwarded<'_> {
-    async fn execute(&self, turn: Option<MutexGuard<'_, ()>>) -> (Ending, Report) {
+    async fn execute(&self, run_lock: Option<MutexGuard<'_, ()>>) -> (Ending, Report) {
         let Self { connection, task, .. } = self;
         let is_abandoned = task.cancelled.is_cancelled() || connection.closed.is_cancelled();
         let sent = if is_abandoned { None } else { self.request("tools/call", &self.call.params) };
@@ -132,7 +132,7 @@ impl Forwarded<'_> {
             }
         };
         // A task of the server can run for hours.
-        drop(turn);
+        drop(run_lock);
 
         if let Some(TaskEvent::Started(server_task)) = &response.task {
             return self.follow_server_task(server_task).await;

@@ -136,10 +136,10 @@ impl Row {
     }
 
     /// Who reported the result in place of the requester.
-    pub(crate) fn settled_by(&self) -> Option<display::Actor> {
+    pub(crate) fn settled_by(&self) -> Option<display::ActorName> {
         let summary = &self.card.summary;
         let report = summary.follow_up.as_ref().filter(|it| it.actor != summary.consumed_by)?;
-        let actor = display::Actor::of(summary, &report.actor, &report.actor_alias);
+        let actor = display::ActorName::of(summary, &report.actor, &report.actor_alias);
         if actor.is_empty() { None } else { Some(actor) }
     }
 

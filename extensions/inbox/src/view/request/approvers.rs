@@ -5,7 +5,7 @@ use approval_api::{
     proto::{self, ApprovalState, Decision},
 };
 use approval_core::approval::Approval;
-use approval_display::{self as display, Actor, StatusLine, quorum::any_of, subject};
+use approval_display::{self as display, ActorName, StatusLine, quorum::any_of, subject};
 use approval_service::rpc::reader::Reader;
 
 use super::overview::Overview;
@@ -110,7 +110,7 @@ fn counts(verdict: &proto::Verdict, summary: &proto::Approval, counted: &[String
 
 /// The name of somebody who has acted on a request, with the groups in their verdict. The principal
 /// follows only if the name could mean somebody else.
-pub(crate) fn name(summary: &proto::Approval, actor: &Actor) -> Html {
+pub(crate) fn name(summary: &proto::Approval, actor: &ActorName) -> Html {
     let mut html = text::person(actor);
     let mut suffix = String::new();
     if actor.principal == quoted(&summary.requested_by) && actor.alias.is_empty() {
@@ -124,18 +124,18 @@ pub(crate) fn name(summary: &proto::Approval, actor: &Actor) -> Html {
     html
 }
 
-fn is_ambiguous(summary: &proto::Approval, actor: &Actor) -> bool {
+fn is_ambiguous(summary: &proto::Approval, actor: &ActorName) -> bool {
     let name = lowercase_name(actor);
     name.eq_ignore_ascii_case(READER_NAME)
         || summary
             .verdicts
             .iter()
-            .map(|verdict| Actor::new(&verdict.approver, &verdict.approver_alias))
-            .chain([Actor::new(&summary.requested_by, &summary.requester_alias)])
+            .map(|verdict| ActorName::new(&verdict.approver, &verdict.approver_alias))
+            .chain([ActorName::new(&summary.requested_by, &summary.requester_alias)])
             .any(|other| other.principal != actor.principal && lowercase_name(&other) == name)
 }
 
-fn lowercase_name(Actor { principal, alias }: &Actor) -> String {
+fn lowercase_name(ActorName { principal, alias }: &ActorName) -> String {
     let name = if alias.is_empty() { subject(principal) } else { alias };
     name.trim_matches('"').to_lowercase()
 }
@@ -188,7 +188,7 @@ mod tests {
         for (alias, has_principal) in
             [("kim", false), ("Sam", true), ("backend", true), ("you", true)]
         {
-            let html = name(&summary, &Actor::new("corp:2", alias)).0;
+            let html = name(&summary, &ActorName::new("corp:2", alias)).0;
             assert_eq!(html.contains("(<bdi>corp:2</bdi>)"), has_principal, "{html}");
         }
     }

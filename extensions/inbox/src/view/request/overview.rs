@@ -69,7 +69,7 @@ fn principals(summary: &proto::Approval) -> Vec<(&'static str, String)> {
         principals.push(("on behalf of", exact(&summary.on_behalf_of)));
     }
     for verdict in &summary.verdicts {
-        let approver = display::Actor::of(summary, &verdict.approver, &verdict.approver_alias);
+        let approver = display::ActorName::of(summary, &verdict.approver, &verdict.approver_alias);
         principals.push(("approver", approver.name_and_principal()));
     }
     if !summary.closed_by.is_empty() {

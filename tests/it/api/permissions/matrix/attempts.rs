@@ -5,7 +5,7 @@ use super::*;
 /// Makes a call and returns its result.
 pub(in crate::api::permissions) async fn attempt(
     call: &str,
-    actor: &Actor,
+    actor: &RoleHolder,
     anothers_consumed: &str,
 ) -> String {
     let Caller { approvals, workspaces, reports, tool_calls, authorization, .. } =

@@ -152,7 +152,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
 }
 
 /// A caller with one role in one place, and the approvals it tries to reach.
-pub(super) struct Actor {
+pub(super) struct RoleHolder {
     role: &'static str,
     bound: BindingScope,
     subject: String,
@@ -225,7 +225,7 @@ async fn asked(caller: &Caller, workspace: &str, name: &str) -> String {
     caller.require_pending(operation(workspace, name)).await.id
 }
 
-impl Actor {
+impl RoleHolder {
     /// Creates the approvals and the child workspace for a subject's calls. The subject must be a
     /// requester in the workspace `here`.
     pub(super) async fn new(server: SocketAddr, subject: String) -> Self {
@@ -263,7 +263,7 @@ impl Actor {
 }
 
 /// A server with all callers, and their requests.
-async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
+async fn scene(url: &str) -> (TestServer, Vec<RoleHolder>) {
     let tokens: Vec<String> = everybody()
         .into_iter()
         .map(|(role, bound)| {
@@ -293,10 +293,10 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
     for workspace in ["above", "here", "below", "elsewhere"] {
         asked(&backend, workspace, "for all to see").await;
     }
-    let actors = everybody().into_iter().map(async |(role, bound)| Actor {
+    let actors = everybody().into_iter().map(async |(role, bound)| RoleHolder {
         role,
         bound,
-        ..Actor::new(server.address, subject(role, bound)).await
+        ..RoleHolder::new(server.address, subject(role, bound)).await
     });
     let actors = join_all(actors).await;
     server.reload(&format!("{policy}{}", bindings()), &tokens).await;
@@ -335,7 +335,7 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
     assert_eq!(cells.len(), CALLS.len() * (ROLES.len() * 5 + 1));
     let wrong: Vec<String> = cells
         .iter()
-        .filter_map(|(call, Actor { role, bound, .. }, came_to)| {
+        .filter_map(|(call, RoleHolder { role, bound, .. }, came_to)| {
             let expected = expected(call, role, *bound);
             let describe =
                 || format!("{call} by {role}, bound {bound:?}: {came_to}, not {expected}");
@@ -348,7 +348,7 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
     let after = versions(&database).await;
     let changed: BTreeSet<&String> =
         before.iter().filter(|(id, version)| after[*id] != **version).map(|(id, _)| id).collect();
-    let done = |call: &str| -> Vec<&Actor> {
+    let done = |call: &str| -> Vec<&RoleHolder> {
         cells.iter().filter(|cell| cell.0 == call && cell.2 == "ok").map(|cell| cell.1).collect()
     };
     let to_change = done("Decide").into_iter().map(|actor| &actor.pending);
