@@ -18,7 +18,7 @@ use approval_core::{approval::people::Actor, error::Error};
 use approval_limits::{Limit, Permit};
 use deadpool::{
     Runtime, Status,
-    managed::{BuildError, Pool, PoolError},
+    managed::{BuildError, Pool, PoolError, QueueMode},
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -124,6 +124,8 @@ pub struct Store {
 fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, BuildError> {
     Pool::builder(connector.clone())
         .max_size(size)
+        // The session that was used last has its plans and its memory in the processor's caches.
+        .queue_mode(QueueMode::Lifo)
         .wait_timeout(Some(client::connection::CONNECT_TIMEOUT))
         .create_timeout(Some(connector.connect_timeout() * 2))
         .recycle_timeout(Some(client::connection::CONNECT_TIMEOUT))

@@ -32,6 +32,10 @@ use super::{
 };
 use crate::{StoreError, schema};
 
+/// The pool reuses its last connection, so the others can be idle for hours. A gateway or a load
+/// balancer may drop those silently after a few minutes, and a call would then wait for a timeout.
+const MAX_IDLE_TIME: Duration = Duration::from_mins(3);
+
 /// The default timeout for one host, from the first packet to its first response.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -297,7 +301,14 @@ impl Manager for Connector {
         connected.inspect_err(|_| METRICS.connections_failed.inc())
     }
 
-    async fn recycle(&self, connection: &mut Connection, _: &Metrics) -> RecycleResult<StoreError> {
+    async fn recycle(
+        &self,
+        connection: &mut Connection,
+        metrics: &Metrics,
+    ) -> RecycleResult<StoreError> {
+        if metrics.last_used() > MAX_IDLE_TIME {
+            return Err(RecycleError::message("idle"));
+        }
         if connection.client.is_closed() {
             return Err(RecycleError::message("closed"));
         }
