@@ -3,6 +3,7 @@
 //!
 //! This file starts PostgreSQL and the authority, with proofs. The Go program in `callers` uses
 //! each system through its Go client, measures them by turns, and prints the figures.
+//! `BASELINE` adds another build of the server, with its own PostgreSQL.
 
 #![allow(clippy::unwrap_used)]
 
@@ -40,10 +41,17 @@ async fn main() {
 
 async fn compare_with_local_database(callers: &Path) {
     let bench = deploy().await;
+    let baseline = match path_from_env("BASELINE") {
+        Some(program) => Some(Bench::deploy(&program, &Deployment::with_proofs()).await),
+        None => None,
+    };
     let restate_dir = tempfile::tempdir().unwrap();
 
     println!("PostgreSQL on the same machine, and Restate with its embedded store");
     let mut command = callers_command(callers, &bench, &bench.url);
+    if let Some(baseline) = &baseline {
+        command.arg("-baseline").arg(&baseline.servers[0].address);
+    }
     run(command.arg("-restate").arg(restate_dir.path())).await;
 }
 

@@ -34,9 +34,10 @@ var measurements = []measurement{
 
 func main() {
 	authority := flag.String("authority", "", "the `address` of the authority")
+	baseline := flag.String("baseline", "", "the `address` of another build of the authority")
 	backendToken := flag.String("backend-token", "", "a requester's `token` for the authority")
 	approverToken := flag.String("approver-token", "", "an approver's `token` for the authority")
-	dbosURL := flag.String("dbos", "", "the `URL` of an empty database for DBOS")
+	dbosURL := flag.String("dbos", "", "the `URL` of an empty database for DBOS and the limit")
 	restateDir := flag.String("restate", "", "an empty `directory` for Restate's data")
 	turn := flag.Duration("turn", 2500*time.Millisecond, "how long a system is measured at a time")
 	flag.Parse()
@@ -45,6 +46,12 @@ func main() {
 	if *authority != "" {
 		gates := connectGates(*authority, *backendToken, *approverToken)
 		systems = append(systems, gates.system("authority", true), gates.system("authority, no result", false))
+		if *dbosURL != "" {
+			systems = append(systems, gates.limit(*dbosURL))
+		}
+	}
+	if *baseline != "" {
+		systems = append(systems, connectGates(*baseline, *backendToken, *approverToken).system("baseline", true))
 	}
 	if *dbosURL != "" {
 		systems = append(systems, startDBOS(*dbosURL))
