@@ -9,9 +9,9 @@ ENV CARGO_PROFILE_RELEASE_STRIP=symbols
 WORKDIR /source
 COPY . .
 # One package at a time, so that approvalctl gets none of the server's features.
-RUN cargo build --release --locked --package approval-authority --features jemalloc \
+RUN cargo build --profile release-lto --locked --package approval-authority --features jemalloc \
  && cargo build --profile ctl --locked --package approval-cli \
- && install -D -t /install/bin target/release/approval-authority target/ctl/approvalctl \
+ && install -D -t /install/bin target/release-lto/approval-authority target/ctl/approvalctl \
  && install -Dm 644 -t /install/share/doc/approval-authority LICENSE
 
 FROM gcr.io/distroless/cc-debian12:nonroot AS base

@@ -6,14 +6,21 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
+PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)
+
 # Cheap ones first.
 checks := fmt ruff biome shellcheck gofmt go-tidy machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny check-types
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended test-weekly update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) mypy tsc go-vet list-checks binary linker postgres help
+.PHONY: run install check test test-all test-extended test-weekly update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) mypy tsc go-vet list-checks binary linker postgres help
 
 run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
+
+# One build, so that both programs share their libraries.
+install: linker ## build the server and approvalctl, and install them in PREFIX/bin, by default ~/.cargo/bin
+	cargo build --release --locked --package approval-authority --package approval-cli --features approval-authority/jemalloc
+	install -D -t "$(PREFIX)/bin" $(debug)/../release/approval-authority $(debug)/../release/approvalctl
 
 check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
 	cargo test --workspace --locked --lib
@@ -75,8 +82,8 @@ mutants: linker ## check that the unit tests notice changes to the core's and th
 
 bench: postgres linker ## run the benchmarks, BENCH=peers only that one; compare figures only within one run
 	cargo build --profile ctl --locked --package approval-cli
-	install -D $(debug)/../ctl/approvalctl $(debug)/../release/approvalctl
-	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --features jemalloc --bench '$(or $(BENCH),*)' $(ARGS)
+	install -D $(debug)/../ctl/approvalctl $(debug)/../release-lto/approvalctl
+	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --profile release-lto --locked --features jemalloc --bench '$(or $(BENCH),*)' $(ARGS)
 
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
 	scripts/failover $(or $(MINUTES),10)
