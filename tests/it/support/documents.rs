@@ -34,11 +34,18 @@ fn pages() -> Vec<PathBuf> {
 
 /// The text below a heading, from the first page that has it.
 pub fn section(heading: &str) -> String {
-    let heading = format!("\n## {heading}\n");
-    let texts = pages().into_iter().map(|page| fs::read_to_string(page).unwrap());
-    let text = texts.into_iter().find(|text| text.contains(&heading)).expect(&heading);
-    let (_, below) = text.split_once(&heading).unwrap();
-    below.split("\n## ").next().unwrap().to_owned()
+    let mut texts = pages().into_iter().map(|page| fs::read_to_string(page).unwrap());
+    texts.find_map(|text| find_section(&text, heading)).expect(heading)
+}
+
+/// The text below a heading of one page.
+pub fn section_of(path: &str, heading: &str) -> String {
+    find_section(&read(path), heading).expect(heading)
+}
+
+fn find_section(text: &str, heading: &str) -> Option<String> {
+    let (_, below) = text.split_once(&format!("\n## {heading}\n"))?;
+    below.split("\n## ").next().map(str::to_owned)
 }
 
 /// The first TOML block below a heading.

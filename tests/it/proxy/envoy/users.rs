@@ -8,7 +8,7 @@ use crate::{
     backend::Backend,
     certificates::Authority,
     database::Database,
-    documents::section,
+    documents::section_of,
     edit::Edit,
     envoy::Envoy,
     fixture::Fixture,
@@ -46,7 +46,7 @@ async fn gated_api(on_behalf_of: &str, filter: &str) -> (Database, Process, Back
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn user_header_is_trusted_only_from_the_proxy() {
-    let documented = section("Who sent the request");
+    let documented = section_of("examples/envoy/README.md", "Name the user");
     let filter = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     // sam:secret
     let users = "inline_string: \"sam:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\"";
@@ -142,7 +142,7 @@ async fn proxy_can_authenticate_with_a_certificate() {
 
     let own = clients.certify(&["proxy.test"]);
     let files = [("proxy.pem", &own.cert), ("proxy.key", &own.key), ("ca.pem", &authority.pem())];
-    let documented = section("Connect with TLS");
+    let documented = section_of("examples/envoy/README.md", "Connect with TLS");
     let socket = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     let mut socket = socket.unwrap().replace('\n', "\n    ");
     for (name, text) in files {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{DELETE, ForwardAuthApi, ProxyKind, with_each_proxy};
-use crate::{database::Database, documents::section, edit::Edit, port::unused_address};
+use crate::{database::Database, documents::section_of, edit::Edit, port::unused_address};
 
 with_each_proxy!(
     an_approved_request_passes_once,
@@ -142,7 +142,7 @@ async fn documented_sign_in_server_names_the_user() {
     let api = ForwardAuthApi::on(&database.url, config).await;
     let gate = unused_address();
     let sign_in = unused_address();
-    let section = section("nginx");
+    let section = section_of("examples/nginx/README.md", "Name the user");
     let (_, block) = section.split_once("```nginx").unwrap();
     let (outer, _) = block.split_once("```").unwrap();
     let outer = outer

@@ -1,4 +1,4 @@
-//! A real Traefik, with the guide's configuration and the guide's `wait`.
+//! A real Traefik, with the example's configuration and the guide's `wait`.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use tokio::process::Command;
 use crate::{
     certificates::Authority,
     database::Database,
-    documents::{recipe, section},
+    documents::{read, recipe},
     edit::Edit,
     poll::until_some,
     port::unused_address,
@@ -34,8 +34,8 @@ async fn guides_wait_ends_before_traefik_gives_up() {
 
     let dir = tempfile::tempdir().unwrap();
     let own = clients.certify(&["proxy.test"]);
-    let guide = section("Traefik");
-    let config = guide.split("```").nth(1).unwrap().trim_start_matches("yaml").to_owned();
+    let example = read("examples/traefik/README.md");
+    let config = example.split("```").nth(1).unwrap().trim_start_matches("yaml").to_owned();
     let config = config
         .must_replace(
             "approvals.example.com:50051",
