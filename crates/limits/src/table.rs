@@ -1,4 +1,5 @@
-//! The table of limits. A test compares it with `docs/reference/limits.md`.
+//! The table of limits. `docs/reference/limits.md` lists all but those that only delay work, and a
+//! test compares the two.
 
 use approval_core::approval::stop_limit::MAX_ACTIVE_STOPS;
 
@@ -122,6 +123,7 @@ limits! { |server|
     LargeRequests "large_requests": QueueThenRefuse, server.cores.max(2), UNLIMITED;
     /// A turn until a stream's first message, and for each further page of pending approvals.
     StreamStarts "stream_starts": QueueThenRefuse, 2, UNLIMITED;
+    /// A turn to send an event that is larger than `MAX_SMALL_BYTES`.
     LargeEvents "large_events": Queue, server.cores.max(2), UNLIMITED;
 
     /// For each session and kind of route. Until a session has been read, its principal is unknown.
@@ -144,12 +146,13 @@ limits! { |server|
     /// Slack allows about as many lookups of users in a minute, so more could not succeed.
     SlackPresses "slack_presses": Refuse, UNLIMITED, 100;
 
+    // The remaining limits divide `database.pool_size` between kinds of work.
     /// Lists and streams leave four connections free, so that they cannot delay a decision.
     ReadConnections "read_connections":
         Queue, server.own_reads(), server.pool_size.saturating_sub(4).max(1);
     /// Streams that queue for those. After a restart, lists would time out behind thousands.
     CatchUps "catch_ups": Queue, 2, UNLIMITED;
-    /// The share of `ReadConnections` for each reader that has no principal.
+    /// The share of `ReadConnections` for each reader that has no principal, such as the notifier.
     InternalConnections "internal_connections": Queue, 2, UNLIMITED;
     /// The share of `ReadConnections` for the slow counts of all callers together.
     StatsConnections "stats_connections": Queue, 1, UNLIMITED;
@@ -159,6 +162,7 @@ limits! { |server|
     BackgroundConnections "background_connections": Queue, UNLIMITED, 2;
     /// Keeps a burst of new callers from filling the pool while their aliases are stored.
     AliasWrites "alias_writes": Queue, UNLIMITED, 1;
+    /// Transactions that change a tree of workspaces.
     TreeChanges "tree_changes": Queue, UNLIMITED, MAX_TREE_TRANSACTIONS;
     /// Stops and resumptions: for each principal in a namespace, and then for each namespace.
     StopWrites "stop_writes": Queue, 1, UNLIMITED;
@@ -217,16 +221,16 @@ mod tests {
         let rows = rows(page, "\n## Named limits\n", "\n## ");
 
         let documented: Vec<&str> = rows.iter().map(|row| row[0]).collect();
-        let names: Vec<&str> = Limit::ALL.iter().map(|limit| limit.name()).collect();
+        let visible = Limit::ALL.iter().filter(|limit| limit.when_full() != WhenFull::Queue);
+        let names: Vec<&str> = visible.clone().map(|limit| limit.name()).collect();
         assert_eq!(documented, names);
 
-        for (limit, row) in Limit::ALL.iter().zip(rows) {
+        for (limit, row) in visible.zip(rows) {
             let size = limit.size(&DOCUMENTED);
             assert_eq!(number(row[2]), size.share, "the share of {limit:?}");
             assert_eq!(number(row[3]), size.total, "the total of {limit:?}");
 
             let when_full = match row[4] {
-                "queues" => WhenFull::Queue,
                 "queues, then refuses" => WhenFull::QueueThenRefuse,
                 "refuses" => WhenFull::Refuse,
                 _ => WhenFull::Degrade,
