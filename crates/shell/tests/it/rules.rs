@@ -219,29 +219,15 @@ fn reference_page_is_current() {
             items.iter().map(|item| format!("`{}`", item.replace('|', "\\|"))).collect();
         items.join(separator)
     };
-    let list = |section: &str, key: &str| code(alternatives(&file, &file[section][key]), ", ");
     let mut generated = String::from("\n## Rules\n\n| rule | holds | passes |\n|---|---|---|\n");
     for (rule, source) in rules().iter().zip(file["rule"].as_array().unwrap()) {
         let [holds, passes] = ["holds", "passes"].map(|key| code(examples(source, key), "<br>"));
         writeln!(generated, "| `{}`<br>{} | {holds} | {passes} |", rule.id, rule.message).unwrap();
     }
     generated += "\n## Lists\n\n| list | entries |\n|---|---|\n";
-    for (label, section, key) in [
-        ("Destructive verbs", "verbs", "destructive"),
-        ("Strongest verbs", "verbs", "strongest"),
-        ("Rebuildable directories", "paths", "directories"),
-        ("Rebuildable caches", "paths", "caches"),
-        ("Rebuildable files", "paths", "files"),
-        ("Source directories", "paths", "source"),
-        ("Rebuildable in source directories", "paths", "generated"),
-        ("Data directories", "paths", "data"),
-        ("Temporary directories", "paths", "outside"),
-        ("Source and text files", "paths", "editable"),
-        ("Protected files", "paths", "protected"),
-        ("Dumps, keys and `.env`", "paths", "irreplaceable"),
-        ("Files that `>`, `tee` and `dd` may not overwrite", "paths", "stores"),
-    ] {
-        writeln!(generated, "| {label} | {} |", list(section, key)).unwrap();
+    for (label, key) in [("Destructive verbs", "destructive"), ("Strongest verbs", "strongest")] {
+        let verbs = alternatives(&file, &file["verbs"][key]);
+        writeln!(generated, "| {label} | {} |", code(verbs, ", ")).unwrap();
     }
 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/shell-rules.md");
