@@ -13,6 +13,7 @@
 //! | `lookup` | reads approvals with the permissions of the current user |
 //! | `history_query` | the rows of the history and its exports |
 //! | `search` | matches approvals against search words |
+//! | `sidebar` | the list beside a request |
 //! | `routes` | the tables of routes |
 //! | `admission` | the turns and limits of each person |
 //! | `assets` | styles, scripts and icons |
@@ -50,6 +51,7 @@ mod pages;
 mod pending;
 mod routes;
 mod search;
+mod sidebar;
 mod view;
 
 /// The settings of the page, and its listener.

@@ -1,11 +1,11 @@
 //! The reads behind the pages, made with the current user's permissions. They take a turn if
 //! the request has none, which is the case for the page in the response to a form.
 
-use std::{cmp::Reverse, slice};
+use std::slice;
 
 use approval_api::names::WorkspaceId;
 use approval_core::{
-    approval::{Approval, ApprovalView, State},
+    approval::{Approval, ApprovalView},
     error::Error,
 };
 use approval_service::{
@@ -22,14 +22,11 @@ use super::{
     Inbox,
     auth::current_user::CurrentUser,
     pages::stop,
-    pending::{MAX_PENDING, PendingRequests},
+    pending::{MAX_PENDING, PendingRequests, sort_by_urgency},
     view::{
         approval::card::{Card, as_of},
         controls::buttons::Buttons,
-        list::{
-            queue::{self, Queue},
-            row::Row,
-        },
+        list::row::Row,
         request::{
             approvers::Approvers, beneficiary::BeneficiaryView, details::FullRequest,
             overview::Overview, sent_back::SentBackRequests,
@@ -115,20 +112,14 @@ impl Inbox {
         }
     }
 
-    /// The unexpired requests as rows: those of high severity first, then the person's own, then
-    /// by expiry. A requester can name anybody as its owner, so that does not outrank severity.
+    /// The unexpired requests as rows, [most urgent first](sort_by_urgency).
     pub(super) async fn pending_rows(
         &self,
         user: &CurrentUser,
         mut pending: Vec<ApprovalView>,
     ) -> Result<Vec<Row>, Error> {
-        let policy = user.caller.policy();
         pending.retain(|one| !one.has_expired(user.now));
-        pending.sort_by_cached_key(|one| {
-            let owner = one.request.operation.on_behalf_of.as_ref();
-            let is_own = user.caller.is_named(owner);
-            (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
-        });
+        sort_by_urgency(&mut pending, &user.caller);
         self.rows(user, &pending).await
     }
 
@@ -141,19 +132,6 @@ impl Inbox {
         let reader =
             self.service.reader_with_stops(&user.caller, &user.namespace, approvals).await?;
         Ok(Row::list(approvals, &reader))
-    }
-
-    /// The requests that the person can approve. Empty if they cannot be listed, because the page
-    /// that shows them in its sidebar is useful without them.
-    pub(super) async fn queue(&self, user: &CurrentUser) -> Queue {
-        let search = ApprovalQuery { states: vec![State::Pending], ..ApprovalQuery::default() };
-        let Ok(found) = self.find_pending(user, search, None, "", |_| true).await else {
-            return Queue::default();
-        };
-        let is_partial = found.rest.is_some() || found.omitted > 0;
-        let mut rows = self.pending_rows(user, found.approvals).await.unwrap_or_default();
-        rows.retain(|row| row.card.buttons.is_mine());
-        Queue { rows: queue::rows(rows), is_partial }
     }
 
     /// An approval in full, and what the person can do with it.

@@ -5,10 +5,11 @@ use std::{cmp::Reverse, collections::HashMap};
 use approval_api::names::Principal;
 use approval_core::approval::ApprovalView;
 use approval_policy::Policy;
+use approval_service::extension::auth::Caller;
 use uuid::Uuid;
 
-/// The maximum number of requests in the inbox. The oldest ones expire first, so a page should list
-/// all of them.
+/// The maximum number of requests in the inbox. The oldest ones expire first, so its pages should
+/// list all of them.
 pub(super) const MAX_PENDING: usize = 1_000;
 
 /// A request up to this size is always listed.
@@ -63,6 +64,16 @@ impl PendingRequests {
         });
         least_urgent.map(|(index, _)| index)
     }
+}
+
+/// High severity comes first, then the person's own requests, then those that expire first. A
+/// requester can name anybody as its owner, so that does not outrank severity.
+pub(super) fn sort_by_urgency(pending: &mut [ApprovalView], caller: &Caller) {
+    let policy = caller.policy();
+    pending.sort_by_cached_key(|one| {
+        let is_own = caller.is_named(one.request.operation.on_behalf_of.as_ref());
+        (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
+    });
 }
 
 #[cfg(test)]

@@ -93,9 +93,7 @@ impl ApprovalService {
         approvals: &'a [ApprovalView],
         mut query: FactsQuery<'a>,
     ) -> Result<Facts, Error> {
-        let workspaces: BTreeSet<&WorkspaceId> =
-            approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
-        query.workspaces = workspaces.into_iter().cloned().collect();
+        query.workspaces = workspaces_of(approvals);
         query.needs_has_tree = approvals.iter().any(|one| one.state() == State::Pending);
         query.now = caller.call().database_time();
         if caller.scope_for(Rpc::ListApprovals, namespace).is_some() {
@@ -126,6 +124,32 @@ impl ApprovalService {
 
         caller.check_again()?;
         Ok(facts)
+    }
+
+    /// Keeps the requests that the caller can approve, if necessary after a new login. This is much
+    /// cheaper than their [summaries](Reader::summary), because it reads no names and no history.
+    pub async fn retain_approvable(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        approvals: &mut Vec<ApprovalView>,
+    ) -> Result<(), Error> {
+        let query = FactsQuery {
+            workspaces: workspaces_of(approvals),
+            now: caller.call().database_time(),
+            ..FactsQuery::default()
+        };
+        let facts = self.store.of(caller).facts(namespace, &query).await?;
+        caller.check_again()?;
+
+        let reader = Reader::new(caller, namespace, facts);
+        approvals.retain(|one| {
+            let placement = reader.placements.get(&one.request.operation.workspace_id);
+            let change = policy_change(one, caller.policy(), placement);
+            let eligibility = reader.may_approve(one, change);
+            matches!(eligibility, proto::Eligibility::Allowed | proto::Eligibility::LoginRequired)
+        });
+        Ok(())
     }
 
     /// Like [`Self::reader`], but it also knows who stopped the approvals, and why.
@@ -208,6 +232,12 @@ impl ApprovalService {
             Err(error) => Err(error),
         }
     }
+}
+
+fn workspaces_of(approvals: &[ApprovalView]) -> Vec<WorkspaceId> {
+    let distinct: BTreeSet<&WorkspaceId> =
+        approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
+    distinct.into_iter().cloned().collect()
 }
 
 impl<'a> Reader<'a> {

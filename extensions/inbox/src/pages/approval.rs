@@ -126,7 +126,7 @@ pub(super) async fn render_page(
     let notices: Vec<_> = card.summary.notices().iter().collect();
     let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
     let rejected = rejected.map_err(|error| user.problem(&error))?;
-    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
+    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user, &[id]).await };
 
     let _permit = inbox.service.limiter().total(Limit::Layouts).acquire().await;
     let (card, details) = request.lay_out(&rejected);

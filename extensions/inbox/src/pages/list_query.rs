@@ -2,10 +2,10 @@
 
 use std::fmt::Display;
 
-use approval_api::names::{Action, OnBehalfOf, WorkspaceId};
+use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{Approval, State, period::Period};
 use approval_service::{
-    proto::links::{ON_BEHALF_OF, REQUESTER},
+    proto::links::{ON_BEHALF_OF, REQUESTER, link},
     rpc::read::ApprovalQuery,
 };
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
@@ -49,6 +49,8 @@ pub(crate) struct ListQuery {
     /// The requester's principal. Only the pending list uses it.
     requester: Trimmed,
     on_behalf_of: Trimmed,
+    /// The number of the pending list's page.
+    page: Trimmed,
 }
 
 impl ListQuery {
@@ -88,6 +90,22 @@ impl ListQuery {
             before,
             oldest: optional("end of the list", &self.oldest, record_id)?,
         })
+    }
+
+    /// The first page, unless the query has the number of another.
+    pub(super) fn page_number(&self) -> usize {
+        self.page.as_str().parse().unwrap_or(1)
+    }
+
+    /// The link to a page of the same pending list.
+    pub(super) fn page_link(&self, namespace: &Namespace, number: usize) -> String {
+        let number = number.to_string();
+        let mut fields = self.pending_fields();
+        if !self.before.is_empty() {
+            fields.push(("before", self.before.as_str()));
+        }
+        fields.push(("page", &number));
+        link("/", namespace, &fields)
     }
 
     pub(super) fn matches_requester(&self, approval: &Approval) -> bool {

@@ -157,7 +157,7 @@ async fn render_outcomes(
     let recorded = outcomes.iter().filter(|outcome| outcome.refusal.is_none()).count();
     let layout = user.layout(format!("{recorded} of {} decisions recorded", outcomes.len()), "");
     let unsent = if recorded < outcomes.len() { draft.place(&[]).1 } else { None };
-    let queue = inbox.queue(user).await;
+    let queue = inbox.queue(user, &[]).await;
     render(StatusCode::OK, &OutcomesPage { layout, outcomes, unsent, queue })
 }
 

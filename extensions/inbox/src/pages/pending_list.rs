@@ -25,6 +25,7 @@ use crate::{
     view::{
         layout::{Layout, Problem, redirect, render},
         list::{
+            paging::Paging,
             queue::{self, ListRow},
             row::Row,
         },
@@ -48,6 +49,7 @@ struct PendingListPage {
     current_url: String,
     mine: Vec<ListRow>,
     others: Vec<ListRow>,
+    paging: Paging,
     /// Whether there is more than one request to select.
     can_select: bool,
     /// How many large requests are not listed.
@@ -145,6 +147,11 @@ async fn render_page(
         return group::render_page(inbox, user, query, mine, others, found.omitted, links).await;
     }
 
+    let mut mine = queue::rows(mine);
+    let mut others = queue::rows(others);
+    let link_to = |number| query.page_link(namespace, number);
+    let paging = Paging::cut(&mut mine, &mut others, query.page_number(), link_to);
+
     let page = PendingListPage {
         layout: user.layout(title, "/"),
         words: query.words.to_string(),
@@ -153,8 +160,9 @@ async fn render_page(
         is_filtered,
         has_filters: fields.iter().any(|(name, _)| *name != "words"),
         current_url,
-        mine: queue::rows(mine),
-        others: queue::rows(others),
+        mine,
+        others,
+        paging,
         can_select,
         omitted: found.omitted,
         older,

@@ -136,7 +136,7 @@ pub(super) async fn render_page(
     let notices: Vec<_> = requests.iter().flat_map(|one| one.card.summary.notices()).collect();
     let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
     let rejected = rejected.map_err(|error| user.problem(&error))?;
-    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
+    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user, ids).await };
 
     let mut page = ReviewPage {
         layout: user.layout("", ""),

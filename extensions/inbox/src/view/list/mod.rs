@@ -2,5 +2,6 @@
 
 pub(crate) mod budget_use;
 pub(crate) mod flags;
+pub(crate) mod paging;
 pub(crate) mod queue;
 pub(crate) mod row;

@@ -19,7 +19,7 @@ pub(crate) const MAX_GROUP_LINES: usize = 250;
 
 /// The maximum number of lines in the list beside a request. That request's own group can add as
 /// many again, so that a large group cannot push out the rows below it.
-const MAX_SIDEBAR_LINES: usize = 50;
+pub(crate) const MAX_SIDEBAR_LINES: usize = 50;
 
 pub(crate) enum ListRow {
     One(Box<Row>),
@@ -171,10 +171,32 @@ pub(crate) fn rows(rows: Vec<Row>) -> Vec<ListRow> {
     groups::group(rows, |row| &row.card.summary).into_iter().filter_map(ListRow::new).collect()
 }
 
+/// Counts the requests of rows that a page leaves out: `70 more, including 2 flagged`.
+pub(super) fn describe_unlisted(rows: &[ListRow]) -> String {
+    let unlisted: Vec<&Row> = rows.iter().flat_map(ListRow::requests).collect();
+    let severe = unlisted.iter().filter(|row| row.card.is_severe()).count();
+    let flagged = unlisted.iter().filter(|row| !row.is_routine()).count() - severe;
+    describe_counts(unlisted.len(), severe, flagged)
+}
+
+fn describe_counts(all: usize, severe: usize, flagged: usize) -> String {
+    let notable = match (severe, flagged) {
+        (0, 0) => String::new(),
+        (_, 0) => format!(", including {severe} of high severity"),
+        (0, _) => format!(", including {flagged} flagged"),
+        _ => format!(", including {severe} of high severity and {flagged} flagged"),
+    };
+    format!("{all} more{notable}")
+}
+
 /// The requests that a person can approve.
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) rows: Vec<ListRow>,
+    /// How many further requests have no row, because the sidebar could not list them.
+    pub(crate) skipped: usize,
+    /// How many of those have high severity.
+    pub(crate) skipped_severe: usize,
     /// Whether some pending requests were not read, because they are too many or too large.
     pub(crate) is_partial: bool,
 }
@@ -195,27 +217,26 @@ impl Queue {
     /// What the sidebar leaves out, so that its end is not taken for the end of the inbox.
     pub(crate) fn unlisted_note(&self) -> Option<String> {
         let rest = &self.rows[self.listed().len()..];
-        let unlisted: Vec<&Row> = rest.iter().flat_map(ListRow::requests).collect();
-        let count = match (unlisted.len(), self.is_partial) {
-            (0, false) => return None,
-            (0, true) => return Some("Some pending requests are not listed here.".to_owned()),
-            (count, false) => count.to_string(),
-            (count, true) => format!("at least {count}"),
-        };
+        let at_least = if self.is_partial { "at least " } else { "" };
 
-        let severe = unlisted.iter().filter(|row| row.card.is_severe()).count();
-        let flagged = unlisted.iter().filter(|row| !row.is_routine()).count() - severe;
-        let notable = match (severe, flagged) {
-            (0, 0) => String::new(),
-            (_, 0) => format!(", including {severe} of high severity"),
-            (0, _) => format!(", including {flagged} flagged"),
-            _ => format!(", including {severe} of high severity and {flagged} flagged"),
-        };
-        Some(format!("Not listed here: {count} more{notable}."))
+        if self.skipped > 0 {
+            // A skipped request's flags are unknown, and a partial count would play them down.
+            let unlisted: Vec<&Row> = rest.iter().flat_map(ListRow::requests).collect();
+            let severe = unlisted.iter().filter(|row| row.card.is_severe()).count();
+            let counts =
+                describe_counts(unlisted.len() + self.skipped, severe + self.skipped_severe, 0);
+            Some(format!("Not listed here: {at_least}{counts}. The inbox shows their flags."))
+        } else if !rest.is_empty() {
+            Some(format!("Not listed here: {at_least}{}.", describe_unlisted(rest)))
+        } else if self.is_partial {
+            Some("Some pending requests are not listed here.".to_owned())
+        } else {
+            None
+        }
     }
 
     pub(crate) fn size(&self) -> usize {
-        self.rows.iter().map(|row| row.requests().len()).sum()
+        self.rows.iter().map(|row| row.requests().len()).sum::<usize>() + self.skipped
     }
 
     /// Whether the request with this id is unlike the rest of its group.
