@@ -24,21 +24,19 @@ impl ClaimedNames {
     pub(super) fn patterns(&self) -> impl Iterator<Item = Pattern> {
         self.iter().flat_map(|name| [Pattern::new(name), Pattern::with_tag(name)])
     }
+}
 
-    /// Whether any of them appears in a string as a whole word, with the same tag.
-    pub(super) fn occur_in(&self, text: &str) -> bool {
-        self.iter().map(Pattern::with_tag).any(|pattern| {
-            let text = normalize(text);
-            // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
-            let address =
-                bracketed(&text).filter(|it| it.contains('@') && pattern.domain.is_some());
-            let Some(address) = address else { return pattern.occurs_in(&text) };
+/// Whether a claimed name appears in a string as a whole word, with the same tag.
+pub(super) fn occurs_in(name: &str, text: &str) -> bool {
+    let pattern = Pattern::with_tag(name);
+    let text = normalize(text);
+    // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
+    let address = bracketed(&text).filter(|it| it.contains('@') && pattern.domain.is_some());
+    let Some(address) = address else { return pattern.occurs_in(&text) };
 
-            // The name before the brackets can be an address too.
-            let mut others = split_names(&text).filter(|word| word.contains('@'));
-            pattern.occurs_in(address) || others.any(|other| pattern.occurs_in(other))
-        })
-    }
+    // The name before the brackets can be an address too.
+    let mut others = split_names(&text).filter(|word| word.contains('@'));
+    pattern.occurs_in(address) || others.any(|other| pattern.occurs_in(other))
 }
 
 #[cfg(test)]
@@ -80,6 +78,9 @@ mod tests {
             ("corp:7 sam@other.example", false),
             ("corp:sam@other.example", false),
             ("corp:7 sam+test@example.com", true),
+            ("corp:7 live.com#sam@example.com", true),
+            ("corp:sam_example.com#EXT#@t.example", true),
+            ("corp:7 sam_other.example#EXT#@example.com", false),
             ("corp:7 sam.jones@example.com", false),
             ("corp:7", false),
         ] {
@@ -135,6 +136,7 @@ mod tests {
 
         assert!(people.are_same_person(&sam, &login("tokens:sjones")));
         assert!(people.mentions(&text("sjones"), &sam));
+        assert!(people.mentions(&text("sjones"), &login("corp:7 live.com#sam@example.com")));
         assert!(!people.mentions(&text("sjones"), &login("corp:7 sam@other.example")));
     }
 
@@ -164,6 +166,7 @@ mod tests {
             assert_eq!(people.may_mean(stopped, &sam), expected, "{stopped}");
         }
         assert!(people.may_mean("agent 7 of sam", &sam));
+        assert!(people.may_mean("sam@example.com", &login("corp:7 live.com#sam@example.com")));
     }
 
     #[test]

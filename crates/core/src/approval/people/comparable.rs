@@ -9,7 +9,7 @@ use approval_api::names::OnBehalfOf;
 
 use super::{
     Actor, People,
-    name::{Name, split_names},
+    name::{Name, split_names, unwrapped_addresses},
 };
 use crate::{approval::case_fold::fold, error::Error};
 
@@ -38,10 +38,9 @@ impl People {
     pub fn missing_name(&self, approver: &Actor) -> Option<MissingName> {
         let Actor { principal, alias, claimed_names } = approver;
         let issuer = principal.authenticator();
-        let mut names = approver.aliases().chain(claimed_names.iter()).chain([principal.subject()]);
         if !self.issuers.contains(issuer)
             || self.entry_of(principal).is_some()
-            || names.any(contains_address)
+            || approver.all_names().any(contains_address)
         {
             return None;
         }
@@ -69,4 +68,5 @@ impl People {
 /// Whether a text is, or contains, something that looks like an email address.
 pub fn contains_address(text: &str) -> bool {
     split_names(&fold(text)).any(|word| Name::parse(word).is_address())
+        || !unwrapped_addresses(text).is_empty()
 }

@@ -81,8 +81,9 @@ proptest! {
         });
         let own = actor.aliases().chain([actor.principal.subject()]);
         let mut names: BTreeSet<String> = own.flat_map(variants).collect();
+        let unwrapped: Vec<String> = actor.all_names().flat_map(unwrapped_addresses).collect();
         let namesakes = scan(&people, |person| {
-            person.name_variants().any(|one| names.contains(&one))
+            person.name_variants().any(|one| names.contains(&one) || unwrapped.contains(&one))
                 || actor.claimed_names.match_any(person.names())
         });
         let related = if listed.is_empty() { &namesakes } else { &listed };

@@ -10,7 +10,7 @@ use approval_api::names::{Alias, OnBehalfOf, Principal};
 
 use self::{
     index::PeopleIndex,
-    name::{Name, variants},
+    name::{Name, unwrapped_addresses, variants},
     words::Words,
 };
 use super::case_fold::fold;
@@ -81,12 +81,19 @@ struct ResolvedActor<'a> {
     related: Vec<&'a Person>,
     /// All names of the person except the claimed ones, as [`variants`].
     names: BTreeSet<String>,
+    /// The [`unwrapped_addresses`] in any name of the actor.
+    unwrapped: Vec<String>,
 }
 
 impl Actor {
     /// The values of the issuer's `alias_claim`.
     pub(super) fn aliases(&self) -> impl Iterator<Item = &str> {
         self.alias.iter().flat_map(|alias| alias.as_str().split(ALIAS_SEPARATOR))
+    }
+
+    /// The aliases, the subject and the claimed names.
+    fn all_names(&self) -> impl Iterator<Item = &str> {
+        self.aliases().chain([self.principal.subject()]).chain(self.claimed_names.iter())
     }
 }
 
@@ -197,22 +204,30 @@ impl People {
         let listed = self.entries(actor);
         let own = actor.aliases().chain([actor.principal.subject()]);
         let mut names: BTreeSet<String> = own.flat_map(variants).collect();
+        let unwrapped: Vec<String> = actor.all_names().flat_map(unwrapped_addresses).collect();
         let related: Vec<&Person> = match &*listed {
             // An unlisted actor can be any listed person with the same name.
-            [] => self.namesakes(&names, &actor.claimed_names),
+            [] => self.namesakes(&names, &actor.claimed_names, &unwrapped),
             listed => listed.iter().map(|index| &self.listed[*index]).collect(),
         };
         names.extend(related.iter().copied().flat_map(Person::name_variants));
-        ResolvedActor { actor, listed, related, names }
+        ResolvedActor { actor, listed, related, names, unwrapped }
     }
 
-    /// The listed people who have one of these [`variants`], or a name that is claimed.
-    fn namesakes(&self, names: &BTreeSet<String>, claimed: &ClaimedNames) -> Vec<&Person> {
-        let keys = names.iter().cloned().chain(claimed.patterns().map(|pattern| pattern.local));
-        self.candidates(keys)
+    /// The listed people who have one of these [`variants`], claimed names or addresses.
+    fn namesakes(
+        &self,
+        names: &BTreeSet<String>,
+        claimed: &ClaimedNames,
+        addresses: &[String],
+    ) -> Vec<&Person> {
+        let keys = names.iter().chain(addresses).cloned();
+        self.candidates(keys.chain(claimed.patterns().map(|pattern| pattern.local)))
             .map(|(_, person)| person)
             .filter(|person| {
-                person.name_variants().any(|name| names.contains(&name))
+                person
+                    .name_variants()
+                    .any(|name| names.contains(&name) || addresses.contains(&name))
                     || claimed.match_any(person.names())
             })
             .collect()
@@ -225,7 +240,7 @@ impl People {
         let resolved = self.resolve(actor);
         let words = Words::of(text.as_str());
         let has_name = resolved.names.iter().any(|name| words.mentions(name))
-            || actor.claimed_names.occur_in(text.as_str());
+            || resolved.is_claimed_in(text.as_str());
         has_name && !self.names_another_person(text.as_str(), &resolved)
     }
 
@@ -254,7 +269,7 @@ impl People {
         let named = Principal::parse(target).map(|principal| Actor::new(principal, None));
         let resolved = self.resolve(actor);
         let names_another = self.names_another_person(target, &resolved);
-        if actor.claimed_names.occur_in(target) && !names_another {
+        if resolved.is_claimed_in(target) && !names_another {
             return true;
         }
 
@@ -283,6 +298,25 @@ impl People {
 }
 
 impl ResolvedActor<'_> {
+    /// Whether a text has a claimed name, or an address of the person that either side wraps.
+    fn is_claimed_in(&self, text: &str) -> bool {
+        let unwrapped = self.unwrapped.iter().map(String::as_str);
+        self.actor
+            .claimed_names
+            .iter()
+            .chain(unwrapped)
+            .any(|name| claimed_names::occurs_in(name, text))
+            || self.has_any_address(&unwrapped_addresses(text))
+    }
+
+    /// Whether the person has exactly one of these folded addresses.
+    fn has_any_address(&self, addresses: &[String]) -> bool {
+        addresses.iter().any(|address| {
+            self.unwrapped.contains(address)
+                || self.complete_names().any(|name| fold(name) == *address)
+        })
+    }
+
     fn may_be(&self, other: &Self) -> bool {
         let are_listed = !self.listed.is_empty() && !other.listed.is_empty();
         self.actor.principal == other.actor.principal
@@ -294,13 +328,14 @@ impl ResolvedActor<'_> {
         !self.names.is_disjoint(&other.names)
             || self.actor.claimed_names.match_any(other.complete_names())
             || other.actor.claimed_names.match_any(self.complete_names())
+            || self.has_any_address(&other.unwrapped)
+            || other.has_any_address(&self.unwrapped)
     }
 
     /// All names of the person, including the claimed ones. Addresses keep their domains.
     fn complete_names(&self) -> impl Iterator<Item = &str> {
-        let own = self.actor.aliases().chain([self.actor.principal.subject()]);
         let listed = self.related.iter().copied().flat_map(Person::names);
-        own.chain(self.actor.claimed_names.iter()).chain(listed)
+        self.actor.all_names().chain(listed)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The one parser of names, and the forms in which the rules compare them.
 
+use percent_encoding::percent_decode_str;
+
 use crate::approval::case_fold::fold;
 
 /// Characters that end a path, as in `system:sam`, `CORP\sam`, `people/sam` and `auth0|sam`.
@@ -79,6 +81,31 @@ pub(super) fn variants(name: &str) -> [String; 3] {
     let folded = fold(name);
     let name = Name::parse(&folded);
     [name.text, name.local(), name.account()].map(str::to_owned)
+}
+
+/// The addresses that a text wraps or encodes, folded. Each of these is `sam@a.example`:
+/// `live.com#sam@a.example`, `CORP\sam@a.example`, `"sam"@a.example`, `sam%40a.example`, and
+/// `sam_a.example#EXT#@b.example`, which is a guest in Entra ID.
+pub(super) fn unwrapped_addresses(text: &str) -> Vec<String> {
+    if text.is_ascii() && !text.contains(['@', '%']) {
+        return Vec::new();
+    }
+    let folded = fold(text);
+    let decoded = fold(&percent_decode_str(&folded).decode_utf8_lossy()).replace('"', "");
+    // Unlike `split_names`, this keeps `o'brien` apart from `d'brien`.
+    let words = decoded.split(|c: char| c.is_whitespace() || "<>()[],;".contains(c));
+    words.filter_map(plain_address).filter(|address| *address != folded).collect()
+}
+
+fn plain_address(word: &str) -> Option<String> {
+    let name = Name::parse(word.trim_matches(['\'', '.']));
+    let domain = name.domain.filter(|_| name.is_address())?;
+    let guest = name.local().strip_suffix("#ext#").and_then(|home| home.rsplit_once('_'));
+    let (local, domain) = guest.unwrap_or((name.local(), domain));
+
+    let name = Name::parse(local);
+    let mailbox = name.mailbox.rsplit(['#', '=']).next()?.trim_end_matches('\'');
+    (!mailbox.is_empty()).then(|| format!("{mailbox}{}@{domain}", name.tag))
 }
 
 /// Folds a string and collapses white space to single spaces.

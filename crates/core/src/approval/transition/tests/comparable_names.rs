@@ -79,6 +79,52 @@ fn approver_needs_a_name_of_the_kind_that_the_request_has() {
     }
 }
 
+/// The ways to write the address of a mailbox.
+fn spellings(mailbox: &str, domain: &str) -> [String; 8] {
+    [
+        format!("{mailbox}@{domain}"),
+        format!("live.com#{mailbox}@{domain}"),
+        format!("corp\\{mailbox}@{domain}"),
+        format!("{mailbox}_{domain}#EXT#@t.onmicrosoft.com"),
+        format!("live.com#{mailbox}_{domain}#EXT#@t.onmicrosoft.com"),
+        format!("\"{mailbox}\"@{domain}"),
+        format!("{mailbox}%40{domain}"),
+        format!("mailto%3A{mailbox}%40{domain}"),
+    ]
+}
+
+#[test]
+fn nobody_approves_for_their_own_address_however_it_is_written() {
+    for person in spellings("carol_b", "corp.example") {
+        let pending = request_for(&person, State::Pending);
+        let error =
+            |approver| run(&pending, &verdict(approver, Decision::Approve, false), &people()).err();
+
+        assert_eq!(error(login("app:7")), Some(Error::NoComparableName), "{person}");
+        for name in spellings("carol_b", "corp.example") {
+            let aliased = Actor { alias: Alias::parse(&name).ok(), ..login("app:7") };
+            for carol in [login(&format!("app:7 {name}")), login(&format!("app:{name}")), aliased] {
+                assert_eq!(error(carol), Some(Error::RequestedForCaller), "{name} for {person}");
+            }
+        }
+    }
+}
+
+#[test]
+fn wrapped_address_of_somebody_else_approves_and_keeps_counting() {
+    let others = [("dave", "corp.example"), ("d'carol", "corp.example"), ("carol", "b.example")];
+    for name in others.into_iter().flat_map(|(mailbox, domain)| spellings(mailbox, domain)) {
+        let approve = verdict(login(&format!("app:7 {name}")), Decision::Approve, false);
+
+        for person in ["carol@corp.example", "carol_corp.example#EXT#@t.onmicrosoft.com"] {
+            let approved = run(&request_for(person, State::Pending), &approve, &people());
+
+            let recounted = run(&approved.expect(&name), &Command::Recount, &people());
+            assert_eq!(recounted.unwrap().state(), State::Approved, "{name} for {person}");
+        }
+    }
+}
+
 #[test]
 fn nameless_approver_can_only_prevent_an_operation() {
     let nameless = || login("corp:00u1");
