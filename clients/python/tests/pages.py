@@ -7,6 +7,7 @@ from servers import RUN
 
 ROOT = Path(__file__).parents[3]
 FRAMEWORKS, README = ROOT / "docs/guides/agent-frameworks.md", ROOT / "clients/python/README.md"
+WORKFLOWS = ROOT / "examples/workflows/README.md"
 
 
 def snippets(page: Path, heading: str = "") -> list[str]:

@@ -1,4 +1,4 @@
-"""The DBOS module in docs/guides/agent-frameworks.md, run in processes that get killed."""
+"""The DBOS module in examples/workflows/README.md, run in processes that get killed."""
 
 import os
 import signal
@@ -12,7 +12,7 @@ from approval_client import proto
 
 
 def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver, tmp_path):
-    (module,) = pages.snippets(pages.FRAMEWORKS, "DBOS and Restate")
+    (module,) = pages.snippets(pages.WORKFLOWS, "DBOS and Restate")
     (tmp_path / "deleting.py").write_text(module + "DELAYS_SECONDS = [0.2] * 10_000")
     workspaces = [f"{name}-{uuid4()}" for name in ("approved", "denied", "crash", "catch")]
     approved, denied, crash, catch = workspaces
@@ -61,7 +61,7 @@ def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver
 
 def run_workflow(directory, workspace, overrides):
     """Runs the module with more code at its end, and returns the lines that the worker prints."""
-    (module,) = pages.snippets(pages.FRAMEWORKS, "DBOS and Restate")
+    (module,) = pages.snippets(pages.WORKFLOWS, "DBOS and Restate")
     (directory / "deleting.py").write_text(module + overrides)
     worker = Path(__file__).with_name("dbos_worker.py")
     command = [os.environ["PYTHON_TESTS"], worker, directory / "dbos.sqlite", workspace]

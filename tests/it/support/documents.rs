@@ -23,13 +23,15 @@ pub fn files(dir: &Path) -> Vec<PathBuf> {
 fn pages() -> Vec<PathBuf> {
     let docs = files(&root().join("docs")).into_iter();
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
-    let clients = fs::read_dir(root().join("clients")).unwrap();
-    let clients = clients.map(|client| client.unwrap().path().join("README.md"));
-    // Not every directory has a README.
-    let clients = clients.filter(|page| page.exists());
+    let readmes = ["clients", "examples"]
+        .into_iter()
+        .flat_map(|dir| fs::read_dir(root().join(dir)).unwrap())
+        .map(|entry| entry.unwrap().path().join("README.md"))
+        // Not every entry is a directory with a README.
+        .filter(|page| page.exists());
     let others = ["README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"]
         .map(|page| root().join(page));
-    docs.chain(clients).chain(others).collect()
+    docs.chain(readmes).chain(others).collect()
 }
 
 /// The text below a heading, from the first page that has it.

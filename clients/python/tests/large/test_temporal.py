@@ -1,4 +1,4 @@
-"""The Temporal module in docs/guides/agent-frameworks.md, run against Temporal's server."""
+"""The Temporal module in examples/workflows/README.md, run against Temporal's server."""
 
 import asyncio
 import os
@@ -50,7 +50,7 @@ async def with_server(steps):
 
 
 def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, approver, tmp_path):
-    (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
+    (module,) = pages.snippets(pages.WORKFLOWS, "Temporal")
     token = tmp_path / "token"
     shutil.copy(run["tokens"]["backend"], token)
     (tmp_path / "deleting.py").write_text(module.replace(run["tokens"]["backend"], str(token)))
@@ -105,7 +105,7 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
 
 
 def test_request_is_withdrawn_when_the_workflow_is_cancelled_or_times_out(approver, tmp_path):
-    (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
+    (module,) = pages.snippets(pages.WORKFLOWS, "Temporal")
     (tmp_path / "deleting.py").write_text(module)
     cancelled, timed_out = str(uuid4()), str(uuid4())
 

@@ -1,4 +1,4 @@
-//! Runs the job and the policy of the pipeline guide, verbatim, with OpenTofu.
+//! Runs the job and the policy of `examples/opentofu`, verbatim, with OpenTofu.
 
 use std::{env, fs, path::Path};
 
