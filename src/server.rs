@@ -63,7 +63,8 @@ use crate::{
 
 /// The server's database, credentials and limits.
 pub struct Settings {
-    /// The database, after a check of its schema.
+    /// The database, after a check of its schema. Create it with the [`Limits::capacity`] of
+    /// `limits`, because its limiter also admits the calls.
     pub store: Store,
     /// The current policy and credentials.
     pub access: watch::Receiver<Arc<Access>>,
@@ -115,7 +116,7 @@ impl Server {
         }
 
         let executor = Executor::new(store.clone());
-        let call_limits = CallLimits::new(*limits, store.pool_size());
+        let call_limits = CallLimits::new(store.limiter().clone(), limits.write_timeout);
         let store = store.clone();
         let access = access.clone();
         let jobs = BackgroundJobs::new(store.clone(), executor.clone(), settings.retention);
@@ -142,8 +143,8 @@ impl Server {
         ];
 
         let approvals = Arc::new(ApprovalService {
+            limiter: store.limiter().clone(),
             store: SharedStore::new(store),
-            limiter: call_limits.limiter.clone(),
             executor,
             feed,
             access: access.clone(),

@@ -41,10 +41,27 @@ pub struct Limits {
     pub ping_interval: Duration,
 }
 
+impl Limits {
+    /// What [`Store::with_capacity`](approval_store::Store::with_capacity) needs to create the
+    /// server's limiter. The store adds the size of its pool.
+    pub fn capacity(&self) -> Capacity {
+        Capacity {
+            connections: self.connections,
+            calls: self.calls,
+            calls_per_principal: self.calls_per_principal,
+            streams: self.streams,
+            streams_per_principal: self.streams_per_principal,
+            memory: self.memory,
+            cores: available_parallelism().map_or(1, NonZero::get),
+            ..Capacity::default()
+        }
+    }
+}
+
 /// The slots for calls. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct CallLimits {
-    pub(crate) limiter: Limiter,
+    limiter: Limiter,
     calls: Arc<Pool>,
     streams: Arc<Pool>,
     /// By the connection's address. The principal of its first stream holds the permit.
@@ -52,18 +69,8 @@ pub(crate) struct CallLimits {
 }
 
 impl CallLimits {
-    pub(crate) fn new(limits: Limits, pool_size: usize) -> Self {
-        let limiter = Limiter::new(Capacity {
-            connections: limits.connections,
-            calls: limits.calls,
-            calls_per_principal: limits.calls_per_principal,
-            streams: limits.streams,
-            streams_per_principal: limits.streams_per_principal,
-            memory: limits.memory,
-            pool_size,
-            cores: available_parallelism().map_or(1, NonZero::get),
-        });
-        let unread = UnreadTracker::new(limits.write_timeout);
+    pub(crate) fn new(limiter: Limiter, write_timeout: Duration) -> Self {
+        let unread = UnreadTracker::new(write_timeout);
         let calls = Pool::new(&limiter, Limit::Memory, unread.clone());
         let streams = Pool::new(&limiter, Limit::StreamMemory, unread);
         Self { limiter, calls, streams, stream_connections: Arc::default() }
@@ -150,7 +157,7 @@ pub(super) mod tests {
             write_timeout: Duration::from_secs(60),
             ping_interval: Duration::from_secs(30),
         };
-        CallLimits::new(limits, 8)
+        CallLimits::new(Limiter::new(limits.capacity()), limits.write_timeout)
     }
 
     #[test]

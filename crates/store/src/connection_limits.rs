@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use approval_api::names::Principal;
-use approval_limits::{Capacity, Limit, Limiter, Share};
+use approval_limits::{Limit, Limiter, Share};
 
 use crate::{lock_wait::LockWaits, placement_queue::PlacementQueues};
 
@@ -20,8 +20,7 @@ pub(crate) struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    pub(crate) fn new(pool_size: usize) -> Self {
-        let limiter = Limiter::new(Capacity { pool_size, ..Capacity::default() });
+    pub(crate) fn new(limiter: Limiter) -> Self {
         Self {
             reads: limiter.total(Limit::ReadConnections),
             lookups: limiter.total(Limit::LookupConnections),

@@ -15,7 +15,7 @@ use std::{collections::HashSet, path::PathBuf, sync::Arc};
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::people::Actor, error::Error};
-use approval_limits::{Limit, Permit};
+use approval_limits::{Capacity, Limit, Limiter, Permit};
 use deadpool::{
     Runtime, Status,
     managed::{BuildError, Pool, PoolError, QueueMode},
@@ -134,8 +134,14 @@ fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, Build
 }
 
 impl Store {
-    /// Creates a pool that connects lazily.
+    /// Creates a pool that connects lazily, for a command that serves no calls.
     pub fn new(config: &StoreConfig) -> Result<Self, Error> {
+        Self::with_capacity(config, Capacity::default())
+    }
+
+    /// Creates a server's pool, and the [limiter](Self::limiter) for all of that server's work.
+    /// The pool's size comes from `config`.
+    pub fn with_capacity(config: &StoreConfig, capacity: Capacity) -> Result<Self, Error> {
         let listener = match &config.notify_url {
             None => None,
             Some(url) => {
@@ -151,13 +157,14 @@ impl Store {
         let listener = listener.unwrap_or_else(|| connector.clone());
 
         let pool = new_pool(&connector, config.pool_size).map_err(Error::internal)?;
+        let limiter = Limiter::new(Capacity { pool_size: config.pool_size, ..capacity });
         let announcer = log::wakeup::Announcer::default();
 
         Ok(Self {
             pool,
             connector,
             listener,
-            limits: ConnectionLimits::new(config.pool_size),
+            limits: ConnectionLimits::new(limiter),
             announcer,
             log_count: Arc::default(),
             stored_aliases: Arc::default(),
@@ -176,8 +183,9 @@ impl Store {
         self.pool.close();
     }
 
-    pub fn pool_size(&self) -> usize {
-        self.limits.limiter.capacity().pool_size
+    /// The permits for database connections, and for a server's calls, streams and pages.
+    pub fn limiter(&self) -> &Limiter {
+        &self.limits.limiter
     }
 
     /// A handle that writes Merkle leaves for new events.

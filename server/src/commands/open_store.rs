@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
 use approval_core::error::Error;
+use approval_limits::Capacity;
 use approval_store::{
     Store, StoreConfig,
     postgres::{IfMissing, PrivateDatabase},
@@ -20,7 +21,12 @@ pub(super) struct OwnerStore {
 
 /// Connects lazily, so an error means that the settings are invalid.
 pub(super) fn open_store(config: &Config) -> Result<Store> {
-    open(config, config.database.url.clone(), config.database.url_file.clone())
+    open_with_capacity(config, Capacity::default())
+}
+
+/// Like [`open_store`], for a server, whose calls share the store's limiter.
+pub(super) fn open_with_capacity(config: &Config, capacity: Capacity) -> Result<Store> {
+    open(config, config.database.url.clone(), config.database.url_file.clone(), capacity)
 }
 
 /// Starts the private PostgreSQL, if there is one and no server is running it. It stops when the
@@ -47,7 +53,7 @@ pub(super) async fn open_as_owner(config: &Config) -> Result<OwnerStore> {
 impl OwnerStore {
     pub(super) fn new(config: &Config, database: Option<PrivateDatabase>) -> Result<Self> {
         let url = config.database.owner_url().map_err(anyhow::Error::msg)?;
-        Ok(Self { store: open(config, url, None)?, database })
+        Ok(Self { store: open(config, url, None, Capacity::default())?, database })
     }
 
     /// Applies missing migrations and returns their names. A private database also gets the
@@ -61,17 +67,22 @@ impl OwnerStore {
     }
 }
 
-fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store> {
+fn open(
+    config: &Config,
+    url: String,
+    url_file: Option<PathBuf>,
+    capacity: Capacity,
+) -> Result<Store> {
     let database = &config.database;
-    let mut store = Store::new(&StoreConfig {
+    let store_config = StoreConfig {
         url,
         url_file,
         notify_url: (!database.notify_url.is_empty()).then(|| database.notify_url.clone()),
         notify_url_file: database.notify_url_file.clone(),
         ca: database.ca.clone(),
         pool_size: database.pool_size,
-    })
-    .map_err(invalid_settings)?;
+    };
+    let mut store = Store::with_capacity(&store_config, capacity).map_err(invalid_settings)?;
 
     if database.synchronous_failover {
         store = store.with_synchronous_failover();

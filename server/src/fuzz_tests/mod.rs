@@ -89,8 +89,6 @@ impl Harness {
     fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let _inside = runtime.enter();
-        let store = Store::new(&StoreConfig::new("host=/nowhere dbname=none".to_owned(), 1));
-        let store = store.unwrap();
         let tokens = Tokens::parse(&tokens::entry("caller", TOKEN, &[]).unwrap()).unwrap();
         let policy = Arc::new(file::parse(POLICY).unwrap());
         let access = Access::new(tokens, Issuers::default(), None, policy);
@@ -107,8 +105,9 @@ impl Harness {
             write_timeout,
             ping_interval: write_timeout,
         };
+        let database = StoreConfig::new("host=/nowhere dbname=none".to_owned(), 1);
         let settings = Settings {
-            store,
+            store: Store::with_capacity(&database, limits.capacity()).unwrap(),
             access,
             tls: None,
             limits,

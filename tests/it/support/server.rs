@@ -39,7 +39,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     certificates::{Authority, Certified},
-    database::store,
     harness::{BINDINGS, Caller, SUBJECTS},
     poll::until_some,
     processes::send_signal,
@@ -60,6 +59,9 @@ pub const LIMITS: Limits = Limits {
     // Effectively never, so that this timeout cannot hide why a peer was closed.
     ping_interval: Duration::from_secs(24 * 3600),
 };
+
+/// The default of `database.pool_size`.
+const POOL_SIZE: usize = 8;
 
 /// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
 pub const ACTIONS: &str = concat!(
@@ -226,10 +228,8 @@ impl ServerBuilder {
         let access = access(&self.policy, &self.tokens, self.issuers.unwrap_or_default());
         let (sender, receiver) = watch::channel(access);
         let limits = self.limits.unwrap_or(LIMITS);
-        let mut settings = Settings { limits, ..settings(&self.url, receiver) };
-        if let Some(pool_size) = self.pool_size {
-            settings.store = Store::new(&StoreConfig::new(self.url.clone(), pool_size)).unwrap();
-        }
+        let pool_size = self.pool_size.unwrap_or(POOL_SIZE);
+        let mut settings = settings(&self.url, pool_size, limits, receiver);
         if self.is_failover_synchronous {
             settings.store = settings.store.with_synchronous_failover();
         }
@@ -277,12 +277,18 @@ impl ServerBuilder {
     }
 }
 
-fn settings(url: &str, access: watch::Receiver<Arc<Access>>) -> Settings {
+fn settings(
+    url: &str,
+    pool_size: usize,
+    limits: Limits,
+    access: watch::Receiver<Arc<Access>>,
+) -> Settings {
+    let database = StoreConfig::new(url.to_owned(), pool_size);
     Settings {
-        store: store(url),
+        store: Store::with_capacity(&database, limits.capacity()).unwrap(),
         access,
         tls: None,
-        limits: LIMITS,
+        limits,
         retention: Some(RETENTION),
         stop_max_staleness: Duration::from_secs(60),
         reflection: true,
@@ -294,7 +300,8 @@ fn settings(url: &str, access: watch::Receiver<Arc<Access>>) -> Settings {
 /// The service without extensions, before it runs, for tests that act as an extension themselves.
 pub async fn bare_server(url: &str) -> (Server, SignIn) {
     let (_, access) = watch::channel(access(&policy_text(), &tokens_text(), Issuers::default()));
-    (Server::start(settings(url, access.clone()), None).await, SignIn::new(access))
+    let settings = settings(url, POOL_SIZE, LIMITS, access.clone());
+    (Server::start(settings, None).await, SignIn::new(access))
 }
 
 async fn closed_inbox() -> inbox::Settings {

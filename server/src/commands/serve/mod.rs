@@ -51,7 +51,7 @@ use super::{
     reload,
 };
 use crate::{
-    commands::open_store::open_store,
+    commands::open_store::open_with_capacity,
     config::{Config, LimitsConfig, log_format_in, warn_of_ignored_variables},
     wiring::{self, Extensions},
 };
@@ -234,7 +234,8 @@ async fn prepare(
         None => None,
     };
 
-    let store = open_store(config)?;
+    let limits = limits(config)?;
+    let store = open_with_capacity(config, limits.capacity())?;
     store.register_metrics()?;
     while let Err(error) = check_schema(&store, config.database.migrate_on_start).await {
         match error {
@@ -246,7 +247,7 @@ async fn prepare(
 
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
     let reflection = config.server.reflection;
-    let limits = limits(config)?;
+    log_limits(&limits);
     let proxy = Proxy::read(&config.proxy)?;
     let inbox = match &config.inbox {
         Some(inbox) => Some(open_inbox(inbox, config).await?),
@@ -298,7 +299,7 @@ fn limits(config: &Config) -> Result<Limits> {
     let files = open_files(config.database.pool_size + browsers)?;
     let connections = connections.min(files).min(share / CONNECTION_BYTES);
 
-    let limits = Limits {
+    Ok(Limits {
         connections,
         calls: calls.min(connections),
         calls_per_principal,
@@ -307,16 +308,18 @@ fn limits(config: &Config) -> Result<Limits> {
         memory: (share / 2).min(MAX_MEMORY_SHARE_BYTES),
         write_timeout: WRITE_TIMEOUT,
         ping_interval: KEEPALIVE_INTERVAL,
-    };
+    })
+}
 
+fn log_limits(limits: &Limits) {
     tracing::info!(
-        "accepting up to {connections} connections, {} calls, {} streams, and {} MiB of requests \
-         and unread responses",
+        "accepting up to {} connections, {} calls, {} streams, and {} MiB of requests and unread \
+         responses",
+        limits.connections,
         limits.calls,
         limits.streams,
         limits.memory / (1024 * 1024)
     );
-    Ok(limits)
 }
 
 /// Why the server cannot start with its database.
