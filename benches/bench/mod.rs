@@ -37,11 +37,9 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
-const ACTIONS: &str = concat!(
-    "unlisted_actions = \"allow\"\n",
-    include_str!("../../server/src/commands/sample_actions.toml")
-);
+/// The start of a policy: it gates the four actions of the tests, and allows all others.
+const ACTIONS: &str =
+    concat!("unlisted_actions = \"allow\"\n", include_str!("../../tests/it/support/actions.toml"));
 
 /// The build under test.
 pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");

@@ -29,7 +29,7 @@ use tracing::{instrument::WithSubscriber, subscriber::NoSubscriber};
 
 use super::{
     init::{
-        names::{Approver, passkey_url},
+        names::passkey_url,
         templates::{
             self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
             POLICY_FILE, Settings, TOKENS_FILE,
@@ -50,13 +50,15 @@ const DEFAULT_INBOX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::L
 /// How long the link to the inbox page works.
 const LOGIN_LINK_TTL: Duration = Duration::from_hours(1);
 const APPROVER_GROUP: &str = "approvers";
-/// Extra tokens beyond those of `init`, with their groups. Only `dev` gives approvers a token.
+/// The subjects of the tokens, with their groups. Only `dev` gives approvers a token.
 const SAMPLE_TOKENS: &[(&str, &[&str])] = &[
     (BACKEND, &[]),
     (AGENT, &[]),
     (FIRST_APPROVER, &[APPROVER_GROUP]),
     (SECOND_APPROVER, &[APPROVER_GROUP]),
 ];
+/// The README's policy, and what the tutorials need beyond it.
+const SAMPLE_POLICY: &str = include_str!("dev_policy.toml");
 
 /// Arguments of `dev`.
 #[derive(clap::Args)]
@@ -216,10 +218,10 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
+/// Writes the sample tokens, the keys and the policy, but keeps those that exist.
 fn write_installation(dir: &Path, arguments: &DevArgs) -> Result<()> {
     if !dir.join(TOKENS_FILE).exists() {
-        for NewFile { name, content } in templates::tokens(&approvers()?, SAMPLE_TOKENS)? {
+        for NewFile { name, content } in templates::token_files(SAMPLE_TOKENS)? {
             write_in(dir, &name, &content)?;
         }
     }
@@ -233,7 +235,7 @@ fn write_installation(dir: &Path, arguments: &DevArgs) -> Result<()> {
         write_in(dir, &private_key.name, &private_key.content)?;
     }
     if !dir.join(POLICY_FILE).exists() {
-        write_in(dir, POLICY_FILE, &sample_policy()?)?;
+        write_in(dir, POLICY_FILE, SAMPLE_POLICY)?;
     }
     if let Some(topic) = &arguments.ntfy {
         write_in(dir, NTFY_FILE, topic)?;
@@ -268,41 +270,6 @@ fn write_config(dir: &Path, settings: &Settings, extra_file: Option<&Path>) -> R
         let error = error.to_string();
         anyhow!("{name}: {}", error.trim_start_matches(&format!("{}: ", file.display())))
     })
-}
-
-fn approvers() -> Result<Vec<Approver>> {
-    let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
-    approvers.into_iter().collect::<Result<_, _>>().map_err(Error::msg)
-}
-
-/// The actions of the README, the policy of `init`, and the roles of the sample tokens.
-fn sample_policy() -> Result<String> {
-    let actions = concat!(include_str!("sample_actions.toml"), "\n");
-    let policy = templates::policy_starting_with(actions, &approvers()?);
-    Ok(format!(
-        r#"{policy}
-# The roles of the sample tokens. They let tokens approve, which is only safe for trying things out.
-[[bindings]]
-role = "requester"
-principals = ["tokens:{BACKEND}", "tokens:{AGENT}"]
-namespaces = ["*"]
-workspaces = ["*"]
-
-[[bindings]]
-role = "approver"
-groups = ["tokens:{APPROVER_GROUP}"]
-namespaces = ["*"]
-workspaces = ["*"]
-actions = ["*"]
-
-[[bindings]]
-role = "admin"
-principals = ["tokens:{BACKEND}"]
-groups = ["tokens:{APPROVER_GROUP}"]
-namespaces = ["*"]
-workspaces = ["*"]
-"#
-    ))
 }
 
 async fn bind_inbox(address: Option<SocketAddr>) -> Result<TcpListener> {
@@ -399,7 +366,7 @@ fn welcome(dir: &Path, environment: &Path) -> Result<()> {
     }
     let policy = dir.join(POLICY_FILE);
     // Another policy may refuse these commands.
-    let next_step = if text_file::read(&policy)?.trim_end() == sample_policy()?.trim_end() {
+    let next_step = if text_file::read(&policy)?.trim_end() == SAMPLE_POLICY.trim_end() {
         format!(
             "Then ask as the backend, approve as {FIRST_APPROVER}, and ask again:
 

@@ -8,6 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     database::connect,
+    documents::read,
     edit::Edit,
     harness::id,
     notify::Endpoint,
@@ -250,6 +251,31 @@ async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_p
     let banner = banner_in(&dir).await;
     assert!(!banner.contains(suggestion) && banner.contains("tokens:workspace-server"), "{banner}");
     std::fs::remove_dir_all(dir).unwrap();
+}
+
+#[test]
+fn sample_policy_has_everything_in_the_policy_of_the_readme() {
+    let readme = read("README.md");
+    let shown = readme.split("```").find_map(|block| block.strip_prefix("toml\n")).unwrap();
+    let shown: toml::Table = toml::from_str(shown).unwrap();
+    let sample: toml::Table = toml::from_str(&read("server/src/commands/dev_policy.toml")).unwrap();
+
+    for (name, action) in shown["actions"].as_table().unwrap() {
+        assert_eq!(sample["actions"].get(name), Some(action), "{name}");
+    }
+
+    let shown_bindings = shown["bindings"].as_array().unwrap();
+    let sample_bindings = sample["bindings"].as_array().unwrap();
+    assert_eq!(shown_bindings.len(), sample_bindings.len());
+    for (shown, sample) in shown_bindings.iter().zip(sample_bindings) {
+        for (key, value) in shown.as_table().unwrap() {
+            let is_included = match (value.as_array(), sample[key].as_array()) {
+                (Some(names), Some(all)) => names.iter().all(|name| all.contains(name)),
+                _ => *value == sample[key],
+            };
+            assert!(is_included, "{key} = {value} is missing from {sample}");
+        }
+    }
 }
 
 #[tokio::test]

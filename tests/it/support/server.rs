@@ -63,11 +63,8 @@ pub const LIMITS: Limits = Limits {
 /// The default of `database.pool_size`.
 const POOL_SIZE: usize = 8;
 
-/// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
-pub const ACTIONS: &str = concat!(
-    "unlisted_actions = \"allow\"\n",
-    include_str!("../../../server/src/commands/sample_actions.toml")
-);
+/// The start of a policy: it gates four sample actions, and allows all others.
+pub const ACTIONS: &str = concat!("unlisted_actions = \"allow\"\n", include_str!("actions.toml"));
 
 /// The policy that the tests run under.
 pub fn policy_text() -> String {

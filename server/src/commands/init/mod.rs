@@ -79,7 +79,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
         NewFile::new(POLICY_FILE, &templates::policy(&approvers)),
         NewFile::new(CADDYFILE, &templates::caddyfile(&url, listen, inbox)),
     ];
-    files.extend(templates::tokens(&approvers, &[])?);
+    files.extend(templates::tokens(&approvers)?);
     files.push(templates::redaction_key());
     files.extend(templates::evidence_keys(host(&url))?);
     if let Some(server) = &ntfy {

@@ -129,11 +129,6 @@ login = "passkeys"
 }
 
 pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
-    policy_starting_with("", approvers)
-}
-
-/// A policy whose first tables are `tables`, which must end with an empty line.
-pub(in crate::commands) fn policy_starting_with(tables: &str, approvers: &[Approver]) -> String {
     let principals = approvers.iter().map(|name| format!("passkeys:{name}"));
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
     let policy = format!(
@@ -144,7 +139,7 @@ version = 1
 # An action that is not listed here needs one approval, too.
 unlisted_actions = "gate"
 
-{tables}# A coding agent's shell command.
+# A coding agent's shell command.
 [actions.run_command]
 title = "{{command}}, for {{workspace}}"
 fields = {{ command = "shell", cwd = "string", tool = "string" }}
@@ -206,19 +201,19 @@ pub(in crate::commands) fn topic(name: &str, topic: &str) -> String {
     format!("[[topics]]\nperson = {name}\ntopic = \"{topic}\"\n")
 }
 
-/// A file for each token, followed by the file with their hashes. `others` are additional subjects,
-/// with their groups.
-pub(in crate::commands) fn tokens(
-    approvers: &[Approver],
-    others: &[(&str, &[&str])],
-) -> Result<Vec<NewFile>> {
+/// The [`token_files`] of the backend, the viewer and each person's agent.
+pub(super) fn tokens(approvers: &[Approver]) -> Result<Vec<NewFile>> {
     let agents: Vec<String> = approvers.iter().map(Approver::agent).collect();
     let subjects = [BACKEND, VIEWER].into_iter().chain(agents.iter().map(String::as_str));
+    let without_groups: Vec<(&str, &[&str])> = subjects.map(|subject| (subject, &[][..])).collect();
+    token_files(&without_groups)
+}
+
+/// A token file for each subject, followed by the file with the tokens' hashes and groups.
+pub(in crate::commands) fn token_files(subjects: &[(&str, &[&str])]) -> Result<Vec<NewFile>> {
     let mut files = Vec::new();
     let mut entries = Vec::new();
-    for (subject, groups) in
-        subjects.map(|subject| (subject, &[][..])).chain(others.iter().copied())
-    {
+    for &(subject, groups) in subjects {
         let token = tokens::new_token();
         entries.push(tokens::entry(subject, &token, groups).map_err(Error::msg)?);
         files.push(NewFile::new(&token_file(subject), &token));
