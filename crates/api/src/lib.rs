@@ -1,6 +1,6 @@
 //! Definitions shared by the approval authority and its Rust clients: names, the request hash,
-//! canonical JSON (RFC 8785), amounts of money, the escaping of untrusted strings, and the
-//! decoding of text files.
+//! canonical JSON (RFC 8785), amounts of money, the escaping and shortening of untrusted strings,
+//! and the decoding of text files.
 //!
 //! The feature `proto` adds the protobuf messages, without a gRPC client or server, and `v1alpha`
 //! adds the experimental ones.
@@ -12,6 +12,7 @@
 #[cfg(feature = "proto")]
 pub mod ask_again;
 pub mod digest;
+pub mod ellipsis;
 pub mod escape;
 #[cfg(feature = "proto")]
 pub mod ext_authz;

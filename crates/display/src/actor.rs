@@ -1,6 +1,7 @@
 //! The name of somebody who has requested, decided or changed an approval.
 
 use approval_api::{
+    ellipsis::{Keep, ellipsize},
     escape::quoted,
     proto::{Approval, Stop, Verdict},
 };
@@ -91,18 +92,16 @@ pub struct RowRequester {
 impl RowRequester {
     pub fn new(approval: &Approval) -> Self {
         let mut principal = approval.requested_by.clone();
-        let mut alias = approval.requester_alias.clone();
-        let subject = subject(&approval.requested_by);
-        let chars: Vec<char> = subject.chars().collect();
-        if !alias.is_empty() && chars.len() > MAX_ROW_SUBJECT_CHARS {
+        let alias = &approval.requester_alias;
+        if !alias.is_empty() {
+            let subject = subject(&approval.requested_by);
+            let ends = Keep::Ends(SUBJECT_END_CHARS, SUBJECT_END_CHARS);
             principal.truncate(principal.len() - subject.len());
-            principal.extend(&chars[..SUBJECT_END_CHARS]);
-            principal.push('…');
-            principal.extend(&chars[chars.len() - SUBJECT_END_CHARS..]);
+            principal.push_str(&ellipsize(subject, MAX_ROW_SUBJECT_CHARS, ends));
         }
-        if let Some((end, _)) = alias.char_indices().nth(MAX_ROW_ALIAS_CHARS) {
-            alias.replace_range(end.., "…");
-        }
+
+        let alias =
+            ellipsize(alias, MAX_ROW_ALIAS_CHARS, Keep::Start(MAX_ROW_ALIAS_CHARS)).into_owned();
         Self { principal, alias, person: person(approval) }
     }
 

@@ -3,6 +3,7 @@
 //! In objects and lists the path is exact. In a multi-line string it follows the indentation, as in
 //! YAML, and ends at the first enclosing line that is neither a key nor a list item.
 
+use approval_api::ellipsis::{Keep, ellipsize};
 use approval_display::{
     context::{field_name, quote},
     shorten::excerpt,
@@ -179,7 +180,8 @@ impl Nesting {
                 Label::Item { names, .. } => format!("{parent}[{}]", names.join(", ")),
                 Label::Text => parent.to_owned(),
             };
-            paths.push(without_middle(path));
+            let ends = Keep::Ends(MAX_PATH_CHARS / 2 - 1, MAX_PATH_CHARS / 2);
+            paths.push(ellipsize(&path, MAX_PATH_CHARS, ends).into_owned());
         }
         paths
     }
@@ -191,15 +193,6 @@ fn key_in_text(code: &str) -> Option<&str> {
     let unquoted =
         ['"', '\''].into_iter().find_map(|mark| key.strip_prefix(mark)?.strip_suffix(mark));
     Some(unquoted.unwrap_or(key))
-}
-
-fn without_middle(path: String) -> String {
-    let length = path.chars().count();
-    if length <= MAX_PATH_CHARS {
-        return path;
-    }
-    let half = MAX_PATH_CHARS / 2;
-    path.chars().take(half - 1).chain(['…']).chain(path.chars().skip(length - half)).collect()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use approval_api::{
     digest::Context,
+    ellipsis::{Keep, ellipsize},
     escape::{exact, prose},
     proto::{ActionPolicy, Approval, ApprovalState, Decision, Eligibility, Notice},
 };
@@ -308,10 +309,7 @@ fn check_text(
 }
 
 fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
+    ellipsize(text, MAX_CHARS, Keep::Start(MAX_CHARS)).into_owned()
 }
 
 fn why_not_routine(why: NotRoutine) -> String {

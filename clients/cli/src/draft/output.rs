@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use approval_api::escape::{Sentence, is_invisible};
+use approval_api::{
+    ellipsis::{Keep, ellipsize},
+    escape::{Sentence, is_invisible},
+};
 use approval_routes::Source;
 
 use super::{Draft, Options};
@@ -162,7 +165,7 @@ pub(super) fn plain(text: &str) -> String {
     let line = text.trim_start().lines().next().unwrap_or_default();
     let words = line.split_whitespace().map(|word| word.replace(is_unprintable, ""));
     let words: Vec<String> = words.filter(|word| !word.is_empty()).collect();
-    shorten(&words.join(" "), MAX_COMMENT_CHARS)
+    ellipsize(&words.join(" "), MAX_COMMENT_CHARS, Keep::Start(MAX_COMMENT_CHARS - 1)).into_owned()
 }
 
 fn is_unprintable(c: char) -> bool {
@@ -171,15 +174,7 @@ fn is_unprintable(c: char) -> bool {
 
 /// One line that is safe in a comment and in a terminal.
 pub(super) fn printable(text: &str) -> String {
-    Sentence(&shorten(text, MAX_WARNING_CHARS)).to_string()
-}
-
-/// `max_chars` must be positive.
-pub(super) fn shorten(text: &str, max_chars: usize) -> String {
-    match text.chars().nth(max_chars) {
-        Some(_) => text.chars().take(max_chars - 1).chain(['…']).collect(),
-        None => text.to_owned(),
-    }
+    Sentence(&ellipsize(text, MAX_WARNING_CHARS, Keep::Start(MAX_WARNING_CHARS - 1))).to_string()
 }
 
 /// A TOML string. The `toml` crate would leave C1 controls and bidirectional overrides unescaped.

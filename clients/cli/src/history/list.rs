@@ -424,7 +424,7 @@ fn budget_use(used: &BudgetUse) -> Vec<String> {
         ),
         abbreviate(&used.reason),
         format!("allowed {}", record::budget_share(used, quoted)),
-        format!("context {}", shorten(Sentence(&context).to_string())),
+        format!("context {}", shorten(&Sentence(&context).to_string())),
     ]
 }
 

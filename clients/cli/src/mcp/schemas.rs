@@ -5,7 +5,12 @@
 
 use std::{collections::HashMap, ptr};
 
-use approval_api::{escape::quoted, json, names::Text};
+use approval_api::{
+    ellipsis::{Keep, ellipsize},
+    escape::quoted,
+    json,
+    names::Text,
+};
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 
@@ -124,10 +129,8 @@ impl<'a> Search<'a> {
         self.count += 1;
         if self.unknown.len() < MAX_LISTED_NAMES {
             let name = quoted(path);
-            self.unknown.push(match name.char_indices().nth(MAX_NAME_CHARS) {
-                Some((end, _)) => format!("{}…", &name[..end]),
-                None => name,
-            });
+            let shown = ellipsize(&name, MAX_NAME_CHARS, Keep::Start(MAX_NAME_CHARS));
+            self.unknown.push(shown.into_owned());
         }
     }
 }

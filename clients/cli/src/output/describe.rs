@@ -4,6 +4,7 @@ use std::{collections::HashMap, fmt::Write, io, os::fd::AsFd};
 
 use approval_api::{
     digest::{Context, RequestHash},
+    ellipsis::{Keep, ellipsize},
     escape::{Visible, prose, quoted},
     names::{Action, WorkspaceId},
 };
@@ -215,16 +216,12 @@ pub(crate) fn abbreviate(reason: &str) -> String {
     if reason.is_empty() {
         return String::new();
     }
-    format!("\"{}\"", shorten(Visible(reason).to_string()).replace('"', "\\\""))
+    format!("\"{}\"", shorten(&Visible(reason).to_string()).replace('"', "\\\""))
 }
 
 /// Truncates a string to the maximum length for a list.
-pub(crate) fn shorten(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MAX_REASON_CHARS) {
-        text.truncate(end);
-        text.push('…');
-    }
-    text
+pub(crate) fn shorten(text: &str) -> String {
+    ellipsize(text, MAX_REASON_CHARS, Keep::Start(MAX_REASON_CHARS)).into_owned()
 }
 
 /// Checks that the hash, which the decision is bound to, matches the text that is shown.

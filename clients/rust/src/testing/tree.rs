@@ -5,6 +5,7 @@ use std::{
     iter,
 };
 
+use approval_api::ellipsis::{Keep, ellipsize};
 use tonic::{Code, Status};
 
 use super::{State, approvals::cancel_if_open, or_default, refusal, truncate_to_page};
@@ -150,10 +151,7 @@ impl State {
 
 fn clean_name(name: &str) -> String {
     let name = name.replace(char::is_control, " ");
-    if name.chars().count() <= MAX_NAME_CHARS {
-        return name;
-    }
-    name.chars().take(MAX_NAME_CHARS - 1).chain(['…']).collect()
+    ellipsize(&name, MAX_NAME_CHARS, Keep::Start(MAX_NAME_CHARS - 1)).into_owned()
 }
 
 fn are_valid(tags: &proto::WorkspaceTags) -> bool {

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use approval_api::{
+    ellipsis::{Keep, ellipsize},
     escape::{is_blank, is_misleading, quoted},
     names::Action,
 };
@@ -224,13 +225,8 @@ fn completes_placeholder(text: &str) -> bool {
 /// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
 /// start alike.
 fn abbreviate(text: &str, max_chars: usize, name: fn(&str) -> String) -> String {
-    let length = text.chars().count();
-    if length <= max_chars {
-        return name(text);
-    }
-    let start = text.chars().take(max_chars / 3);
-    let end = text.chars().skip(length - (max_chars - max_chars / 3 - 1));
-    name(&start.chain(['…']).chain(end).collect::<String>())
+    let start_chars = max_chars / 3;
+    name(&ellipsize(text, max_chars, Keep::Ends(start_chars, max_chars - start_chars - 1)))
 }
 
 /// An action's name as words: `rotate_keys` is "Rotate keys".

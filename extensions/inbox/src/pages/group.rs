@@ -5,7 +5,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use approval_api::{escape::exact, proto::ActionPolicy};
+use approval_api::{
+    ellipsis::{Keep, ellipsize},
+    escape::exact,
+    proto::ActionPolicy,
+};
 use approval_core::error::Error;
 use approval_display::{
     groups, notices,
@@ -260,15 +264,14 @@ impl RequestLine {
         let is_long = shown.is_none() || !has_all_fields;
         let fields = shown.unwrap_or_default();
 
-        let mut reasons = own_reasons(&row, common_reason);
-        let cut = reasons.char_indices().nth(MAX_REASON_CHARS);
-        if let Some((end, _)) = cut {
-            reasons.replace_range(end.., "…");
-        }
+        let all_reasons = own_reasons(&row, common_reason);
+        let reasons =
+            ellipsize(&all_reasons, MAX_REASON_CHARS, Keep::Start(MAX_REASON_CHARS)).into_owned();
+        let has_cut_reasons = reasons != all_reasons;
 
         // Only a request's own page checks that its diff starts from the last approved state.
         let has_diff = !rule.diff.is_empty();
-        if is_long || has_cut_amount || cut.is_some() || has_diff {
+        if is_long || has_cut_amount || has_cut_reasons || has_diff {
             row.flags.push(flags::INCOMPLETE.to_owned());
         }
 

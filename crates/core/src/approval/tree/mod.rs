@@ -9,7 +9,10 @@
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
-use approval_api::names::{Alias, Principal, WorkspaceId};
+use approval_api::{
+    ellipsis::{Keep, ellipsize},
+    names::{Alias, Principal, WorkspaceId},
+};
 use jiff::Timestamp;
 
 use self::stops::{carry_stops, cutoff_after_move};
@@ -362,12 +365,8 @@ impl Change {
 /// A name never fails a call. Otherwise a user could choose an invalid name to keep a workspace out
 /// of the tree, and so out of its team's stops.
 fn clean_name(name: &str) -> String {
-    let characters = name.chars().map(|c| if c.is_control() { ' ' } else { c });
-    if name.chars().count() <= MAX_DISPLAY_NAME_CHARS {
-        characters.collect()
-    } else {
-        characters.take(MAX_DISPLAY_NAME_CHARS - 1).chain(['…']).collect()
-    }
+    let name = ellipsize(name, MAX_DISPLAY_NAME_CHARS, Keep::Start(MAX_DISPLAY_NAME_CHARS - 1));
+    name.replace(char::is_control, " ")
 }
 
 #[cfg(test)]
