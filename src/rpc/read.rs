@@ -8,8 +8,8 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        ApprovalView, Operation, State, category::Category, people::filter::PersonFilter,
-        period::Period,
+        ApprovalView, Operation, State, category::Category, id_suffix::IdSuffix,
+        people::filter::PersonFilter, period::Period,
     },
     error::Error,
 };
@@ -132,6 +132,7 @@ impl ApprovalService {
             actions,
             person,
             on_behalf_of,
+            id_suffix,
             period,
             is_by_request_time,
             budget_uses,
@@ -145,6 +146,7 @@ impl ApprovalService {
             actions,
             person: person.map(|text| PersonFilter::new(&text, caller.policy().people())),
             on_behalf_of,
+            id_suffix,
             period,
             is_by_request_time,
             budget_uses,
@@ -174,6 +176,7 @@ impl ApprovalService {
             let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
             let on_behalf_of = fields
                 .optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
+            let id_suffix = fields.optional("id_suffix", &request.id_suffix, IdSuffix::parse);
             let period = fields.period(request.start_time, request.end_time);
             let budget_uses = match proto::BudgetUses::try_from(request.budget_uses) {
                 Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
@@ -195,6 +198,7 @@ impl ApprovalService {
                 actions: actions?,
                 person: person?,
                 on_behalf_of: on_behalf_of?,
+                id_suffix: id_suffix?,
                 period: period?,
                 budget_uses: budget_uses?,
                 ..ApprovalQuery::default()
@@ -271,6 +275,7 @@ pub struct ApprovalQuery {
     pub person: Option<OnBehalfOf>,
     /// An exact name.
     pub on_behalf_of: Option<OnBehalfOf>,
+    pub id_suffix: Option<IdSuffix>,
     pub period: Period,
     /// Whether to leave out the approvals that only ran in the period, as statistics do.
     pub is_by_request_time: bool,

@@ -477,17 +477,6 @@ impl Authority {
         // The server has sent the warnings, so a failure here must not prevent a decision.
         self.get(id).await.ok()
     }
-
-    /// Returns the newest approvals in these states, or in any state if there are none.
-    pub(super) async fn in_states(
-        &self,
-        states: &[ApprovalState],
-        limit: usize,
-    ) -> Result<Vec<Approval>, CommandFailure> {
-        let states = states.iter().map(|state| (*state).into()).collect();
-        let request = ListApprovalsRequest { states, ..Default::default() };
-        Ok(self.list(request, None, limit, Duration::MAX).await?.approvals)
-    }
 }
 
 #[cfg(test)]

@@ -67,8 +67,8 @@ func (s *service) GetApproval(_ context.Context, request *pb.GetApprovalRequest)
 }
 
 func (s *service) ListApprovals(_ context.Context, request *pb.ListApprovalsRequest) (*pb.ListApprovalsResponse, error) {
-	if request.Person != "" || request.StartTime != nil || request.EndTime != nil {
-		return nil, status.Error(codes.Unimplemented, "the fake gate does not support filters by person or time")
+	if request.Person != "" || request.IdSuffix != "" || request.StartTime != nil || request.EndTime != nil {
+		return nil, status.Error(codes.Unimplemented, "the fake gate does not support filters by person, id or time")
 	}
 
 	var listed []*pb.Approval

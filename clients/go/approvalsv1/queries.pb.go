@@ -210,7 +210,10 @@ type ListApprovalsRequest struct {
 	BeforeId string `protobuf:"bytes,12,opt,name=before_id,json=beforeId,proto3" json:"before_id,omitempty"`
 	// Only items whose on_behalf_of is exactly this string, in the same case.
 	// Empty: all.
-	OnBehalfOf    string `protobuf:"bytes,13,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
+	OnBehalfOf string `protobuf:"bytes,13,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
+	// Only items whose id ends with these 4 to 32 hexadecimal digits, ignoring case
+	// and dashes. Empty: all. Servers before 0.3.0 ignore it, so compare the ids.
+	IdSuffix      string `protobuf:"bytes,14,opt,name=id_suffix,json=idSuffix,proto3" json:"id_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,6 +339,13 @@ func (x *ListApprovalsRequest) GetOnBehalfOf() string {
 	return ""
 }
 
+func (x *ListApprovalsRequest) GetIdSuffix() string {
+	if x != nil {
+		return x.IdSuffix
+	}
+	return ""
+}
+
 // One page of approvals.
 type ListApprovalsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -430,7 +440,7 @@ const file_approvals_v1_queries_proto_rawDesc = "" +
 	"\vapproval_id\x18\x02 \x01(\tR\n" +
 	"approvalId\"I\n" +
 	"\x13GetApprovalResponse\x122\n" +
-	"\bapproval\x18\x01 \x01(\v2\x16.approvals.v1.ApprovalR\bapproval\"\x99\x04\n" +
+	"\bapproval\x18\x01 \x01(\v2\x16.approvals.v1.ApprovalR\bapproval\"\xb6\x04\n" +
 	"\x14ListApprovalsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12#\n" +
 	"\rworkspace_ids\x18\x02 \x03(\tR\fworkspaceIds\x12/\n" +
@@ -449,7 +459,8 @@ const file_approvals_v1_queries_proto_rawDesc = "" +
 	"budgetUses\x12\x1b\n" +
 	"\tbefore_id\x18\f \x01(\tR\bbeforeId\x12 \n" +
 	"\fon_behalf_of\x18\r \x01(\tR\n" +
-	"onBehalfOf\"\x9c\x02\n" +
+	"onBehalfOf\x12\x1b\n" +
+	"\tid_suffix\x18\x0e \x01(\tR\bidSuffix\"\x9c\x02\n" +
 	"\x15ListApprovalsResponse\x124\n" +
 	"\tapprovals\x18\x01 \x03(\v2\x16.approvals.v1.ApprovalR\tapprovals\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12!\n" +

@@ -57,7 +57,7 @@ export class FakeAuthority {
 
   listApprovals(request: proto.ListApprovalsRequest) {
     const { namespace, workspaceIds, includeDescendants, states, actions, person, beforeId } = request;
-    if (person || beforeId || request.startTime || request.endTime || request.budgetUses) {
+    if (person || beforeId || request.idSuffix || request.startTime || request.endTime || request.budgetUses) {
       throw new ConnectError("the fake gate does not support this filter", Code.Unimplemented);
     }
     const allows = <Value>(filter: Value[], ...values: Value[]) =>

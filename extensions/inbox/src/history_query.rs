@@ -4,12 +4,16 @@
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
-use approval_core::error::Error;
+use approval_core::{approval::id_suffix::IdSuffix, error::Error};
+use approval_display::SHORT_ID_DIGITS;
 use approval_service::{
     extension::{BudgetUses, Page, auth::Caller},
     rpc::read::ApprovalQuery,
 };
-use uuid::{Uuid, fmt::Hyphenated};
+use uuid::{
+    Uuid,
+    fmt::{Hyphenated, Simple},
+};
 
 use crate::Inbox;
 
@@ -42,7 +46,7 @@ impl Inbox {
         size: usize,
     ) -> Result<Page, Error> {
         let HistoryQuery { filters, words, topic, before, oldest } = query;
-        let mut page = match self.search_by_id(caller, namespace, query).await? {
+        let mut page = match self.search_by_id(caller, namespace, query, size).await? {
             Some(page) => page,
             None => self.service.find(caller, namespace, filters.clone(), *before, size).await?,
         };
@@ -92,50 +96,46 @@ impl Inbox {
         Ok(found)
     }
 
-    /// The complete result of a search for the id of an approval or a budget use, without a scan.
-    /// `None` unless the caller may list such a row, because other UUIDs, such as a workspace's,
-    /// are ordinary words.
+    /// The result of a search for the id or the short id of an approval or a budget use, without a
+    /// scan. `None` unless the caller may list such a row, because other digits, such as a
+    /// workspace's UUID or an order number, are ordinary words.
     async fn search_by_id(
         &self,
         caller: &Caller,
         namespace: &Namespace,
         query: &HistoryQuery,
+        size: usize,
     ) -> Result<Option<Page>, Error> {
         // A search that continues has already had its first batch.
-        let (Some(id), None) = (complete_id(&query.words), query.before) else { return Ok(None) };
+        let id_suffix = typed_id(&query.words);
+        if id_suffix.is_none() || query.before.is_some() {
+            return Ok(None);
+        }
 
-        let page = self.find_by_id(caller, namespace, query.filters.clone(), id).await?;
+        let filtered = ApprovalQuery { id_suffix: id_suffix.clone(), ..query.filters.clone() };
+        let page = self.service.find(caller, namespace, filtered, None, size).await?;
         if has_rows(&page) {
             return Ok(Some(page));
         }
 
         // If only the filters hide the row, the empty page is the result.
-        let all = ApprovalQuery { budget_uses: BudgetUses::Included, ..ApprovalQuery::default() };
-        let unfiltered = self.find_by_id(caller, namespace, all, id).await?;
+        let all = ApprovalQuery {
+            id_suffix,
+            budget_uses: BudgetUses::Included,
+            ..ApprovalQuery::default()
+        };
+        let unfiltered = self.service.find(caller, namespace, all, None, 1).await?;
         Ok(if has_rows(&unfiltered) { Some(page) } else { None })
-    }
-
-    /// A last page with at most one row. It reads a list, so that the same roles and filters apply.
-    async fn find_by_id(
-        &self,
-        caller: &Caller,
-        namespace: &Namespace,
-        filters: ApprovalQuery,
-        id: Uuid,
-    ) -> Result<Page, Error> {
-        let before = Uuid::from_u128(id.as_u128().saturating_add(1));
-        let mut page = self.service.find(caller, namespace, filters, Some(before), 1).await?;
-
-        page.approvals.retain(|one| one.id() == id);
-        page.uses.retain(|event| event.used.id == id);
-        page.rest = None;
-        Ok(page)
     }
 }
 
-/// The id, if the words are nothing but one in its usual form.
-fn complete_id(words: &str) -> Option<Uuid> {
-    if words.len() == Hyphenated::LENGTH { Uuid::try_parse(words).ok() } else { None }
+/// The digits, if the words are nothing but an id or a short id in its usual form.
+pub(crate) fn typed_id(words: &str) -> Option<IdSuffix> {
+    let suffix = IdSuffix::parse(words).ok()?;
+    match (words.len(), suffix.digits().len()) {
+        (SHORT_ID_DIGITS, SHORT_ID_DIGITS) | (Hyphenated::LENGTH, Simple::LENGTH) => Some(suffix),
+        _ => None,
+    }
 }
 
 fn has_rows(page: &Page) -> bool {

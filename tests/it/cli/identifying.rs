@@ -3,7 +3,9 @@
 use approval_client::proto::Approval;
 
 use super::{asked, pending, short};
-use crate::{fixture::Fixture, harness::request, program::Person};
+use crate::{
+    database::Database, fixture::Fixture, harness::request, program::Person, samples::history::fill,
+};
 
 #[tokio::test]
 async fn unique_id_prefix_or_suffix_is_accepted() {
@@ -86,4 +88,46 @@ async fn id_takes_precedence_over_a_workspace_of_the_same_name() {
     let other = pending(&server, workspace).await;
     let shown = alice.runs(&["show", workspace]).await;
     assert!(shown.out.contains(&other.id), "{shown:?}");
+}
+
+/// Adds an expired approval from 2020 whose id ends like this one, and returns its id.
+async fn add_old_twin(database: &Database, id: &str) -> String {
+    let twin = format!("016f5e66-e800-7000-8000-0001{}", &id[28..]);
+    let insert = format!(
+        "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
+            request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms,
+            deny_cooldown_ms, policy_digest, create_time, state, version, expire_time, close_time)
+        SELECT a.namespace, '{twin}', a.workspace_id, a.action, a.context, a.request_hash,
+            a.requested_by, '', '', 1, 1, 1, '', t.time, 'EXPIRED', 1, t.time, t.time
+        FROM approval_authority.approvals AS a, (SELECT timestamptz '2020-01-01Z' AS time) AS t
+        WHERE a.id = '{id}'"
+    );
+    database.execute(&insert).await;
+    twin
+}
+
+#[tokio::test]
+async fn short_id_finds_an_old_approval_but_an_open_one_comes_first() {
+    let Fixture { server, database, bob, .. } = Fixture::new().await;
+    let open = pending(&server, "w1").await;
+    fill(&database, 0).await;
+    let twin = add_old_twin(&database, &open.id).await;
+    let alice = Person::of("alice", server.address);
+
+    let shown = alice.runs(&["show", short(&open)]).await;
+    assert!(shown.out.contains(&open.id), "{shown:?}");
+
+    // More than 500 approvals are newer than the twin.
+    for digits in [&twin[24..], &twin[..8]] {
+        let shown = alice.runs(&["show", digits]).await;
+        assert!(shown.out.contains(&twin), "{shown:?}");
+    }
+
+    bob.deny(&open.id).await;
+    let ambiguous = alice.runs(&["show", short(&open)]).await;
+    assert_eq!(ambiguous.code, Some(2), "{ambiguous:?}");
+    assert!(ambiguous.err.contains(&open.id) && ambiguous.err.contains(&twin), "{ambiguous:?}");
+
+    let recent = alice.runs(&["show", &open.id[29..]]).await;
+    assert!(recent.out.contains(&open.id), "fewer digits match only the newest: {recent:?}");
 }

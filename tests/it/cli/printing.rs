@@ -143,14 +143,39 @@ async fn all_pages_of_a_list_are_read() {
         assert_eq!(listed.lines().count(), 510);
     }
 
-    // None is denied, so `lift-denial` looks among the newest of all.
+    // None is denied, so `lift-denial` looks among all. Fewer digits match only the newest.
     let listed = alice.runs(&["list", "--output", "json"]).await.out;
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
     let id = |at: usize| listed["approvals"][at]["id"].as_str().unwrap()[28..].to_owned();
     let found = alice.runs(&["lift-denial", &id(0), "--reason", "x"]).await;
     assert!(found.err.contains("it is pending"), "{found:?}");
-    let too_old = alice.runs(&["lift-denial", &id(509), "--reason", "x"]).await;
+    let too_old = alice.runs(&["lift-denial", &id(509)[1..], "--reason", "x"]).await;
     assert!(too_old.err.contains("any of the newest 500"), "{too_old:?}");
+    let oldest = alice.runs(&["lift-denial", &id(509), "--reason", "x"]).await;
+    assert!(oldest.err.contains("it is pending"), "{oldest:?}");
+}
+
+#[tokio::test]
+async fn terminal_gets_one_page_of_a_list_and_the_hint_for_the_next() {
+    let Fixture { server, database, .. } = Fixture::new().await;
+    pending(&server, "w1").await;
+    crate::samples::history::fill(&database, 0).await;
+    let alice = Person::of("alice", server.address);
+    let piped = alice.runs(&["list"]).await;
+    let ids: Vec<&str> = piped.out.lines().map(|line| &line[..8]).collect();
+    assert_eq!((ids.len(), piped.err.as_str()), (513, ""));
+    let listed =
+        |screen: &str| -> Vec<_> { ids.iter().copied().filter(|id| screen.contains(id)).collect() };
+
+    let (_, first) = alice.types(&["list"]).ends().await;
+    assert_eq!(listed(&first), ids[..50]);
+
+    let token = first.split_once("--page-token").unwrap().1.trim();
+    let (_, second) = alice.types(&["list", "--page-token", token]).ends().await;
+    assert_eq!(listed(&second), ids[50..100]);
+
+    let (_, longer) = alice.types(&["list", "--limit", "60"]).ends().await;
+    assert_eq!(listed(&longer), ids[..60]);
 }
 
 #[tokio::test]

@@ -62,16 +62,18 @@ async fn denied_request(site: &OidcInbox, workspace: &str, reason: &str) -> Stri
 }
 
 #[tokio::test]
-async fn complete_id_finds_only_its_request_unless_it_is_quoted() {
+async fn id_finds_only_its_request_unless_it_is_quoted() {
     let site = OidcInbox::new().await;
     let id = denied_request(&site, "w1", "unused").await;
     let follow_up = denied_request(&site, "w2", &format!("instead of {id}")).await;
     fill(&site.database, 0).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
 
-    for typed in [id.clone(), id.to_uppercase()] {
+    for typed in [id.clone(), id.to_uppercase(), id[28..].to_owned(), id[28..].to_uppercase()] {
         let page = alice.read(&format!("/history?words={typed}")).await;
-        check(&page, &[&link_to(&id)], &[&link_to(&follow_up), "Older", "Search further back"]);
+        let mentions = format!("href=\"/history?words=%22{typed}%22\"");
+        let hidden: [&str; 3] = [&link_to(&follow_up), "Older", "Search further back"];
+        check(&page, &[&link_to(&id), &mentions], &hidden);
     }
     let exported = alice.read(&format!("/history.csv?words={id}")).await;
     check(&exported, &[&id], &[&follow_up]);
@@ -94,12 +96,14 @@ async fn search_by_id_applies_the_filters_and_the_role() {
     }
 
     // To Carol, the id of a hidden request is a word like any other.
-    let page = carol.read(&format!("/history?words={id}")).await;
-    check(&page, &[&link_to(&follow_up)], &[&link_to(&id)]);
+    for typed in [&id[..], &id[28..]] {
+        let page = carol.read(&format!("/history?words={typed}")).await;
+        check(&page, &[&link_to(&follow_up)], &[&link_to(&id), "mentions of this id"]);
+    }
 }
 
 #[tokio::test]
-async fn complete_id_finds_a_budget_use() {
+async fn id_finds_a_budget_use() {
     let site = OidcInbox::with_policy(REFUNDS).await;
     for order in ["first-order", "second-order"] {
         use_budget(&site.backend, refund("w1", order, 5)).await;
@@ -109,9 +113,10 @@ async fn complete_id_finds_a_budget_use() {
     let id: String = site.database.connect().await.query_one(query, &[]).await.unwrap().get(0);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
 
-    let page = alice.read(&format!("/history?words={id}")).await;
-
-    check(&page, &["first-order"], &["second-order"]);
+    for typed in [&id[..], &id[28..]] {
+        let page = alice.read(&format!("/history?words={typed}")).await;
+        check(&page, &["first-order", "mentions of this id"], &["second-order"]);
+    }
 }
 
 #[tokio::test]

@@ -139,7 +139,7 @@ class _Namespace:
 
     def _list_approvals(self, request: proto.ListApprovalsRequest) -> proto.ListApprovalsResponse:
         for field, _ in request.ListFields():
-            if field.name in ("person", "start_time", "end_time", "budget_uses", "before_id"):
+            if field.name in ("person", "start_time", "end_time", "budget_uses", "before_id", "id_suffix"):
                 raise NotImplementedError(f"the fake gate does not support the filter {field.name}")
 
         def matches(approval: proto.Approval) -> bool:

@@ -67,6 +67,8 @@ class ApprovalFilters(TypedDict, total=False):
     """Exclusive."""
     budget_uses: proto.BudgetUses
     before_id: str
+    id_suffix: str
+    """The last 4 to 32 digits of an id. Servers before 0.3.0 ignore it."""
     page_size: int
     """Default: 50. At most 500."""
     page_token: str

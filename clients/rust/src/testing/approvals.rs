@@ -75,9 +75,12 @@ impl State {
         &self,
         request: &proto::ListApprovalsRequest,
     ) -> Result<proto::ListApprovalsResponse, Status> {
-        if !request.person.is_empty() || request.start_time.is_some() || request.end_time.is_some()
+        if !request.person.is_empty()
+            || !request.id_suffix.is_empty()
+            || request.start_time.is_some()
+            || request.end_time.is_some()
         {
-            return Err(unsupported("filters by person or time"));
+            return Err(unsupported("filters by person, id or time"));
         }
 
         let end = match [&request.page_token, &request.before_id].iter().find(|id| !id.is_empty()) {

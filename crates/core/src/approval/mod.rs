@@ -7,6 +7,7 @@ pub mod case_fold;
 pub mod category;
 pub mod deadlines;
 pub mod gate;
+pub mod id_suffix;
 pub mod lifted_denials;
 mod matching;
 pub mod people;

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
     ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, category::Category,
-    people::filter::PersonFilter, period::Period, stop::Stop,
+    id_suffix::IdSuffix, people::filter::PersonFilter, period::Period, stop::Stop,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -37,6 +37,7 @@ pub struct Filter {
     pub person: Option<PersonFilter>,
     /// An exact name.
     pub on_behalf_of: Option<OnBehalfOf>,
+    pub id_suffix: Option<IdSuffix>,
     pub period: Period,
     /// Whether to leave out the approvals that only ran in the period, as statistics do.
     pub is_by_request_time: bool,
@@ -301,6 +302,7 @@ impl PageScan<'_> {
             && (actions.is_empty() || actions.contains(&one.action))
             && person.as_ref().is_none_or(|person| person.matches(&one.names))
             && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
+            && self.filter.id_suffix.as_ref().is_none_or(|suffix| suffix.matches(one.id))
     }
 
     /// Removes the approvals of workspaces that are not selected, and returns their number.
@@ -337,7 +339,9 @@ impl PageScan<'_> {
         let Filter { states, person, period, budget_uses, .. } = filter;
         let with_names = person.is_some();
         let last_if_full = |window: &[ListedApproval]| window.get(size - 1).map(|last| last.id);
-        let start = period.since.map_or(Uuid::nil(), |time| first_id(time.as_millisecond()));
+        // Few ids have a suffix, so reading all of them is cheaper than reading the period's runs.
+        let since = if filter.id_suffix.is_some() { None } else { period.since };
+        let start = since.map_or(Uuid::nil(), |time| first_id(time.as_millisecond()));
         let lists_earlier_requests = !start.is_nil()
             && !filter.is_by_request_time
             && *budget_uses != BudgetUses::Only
@@ -374,6 +378,10 @@ impl PageScan<'_> {
         selection: &Selection,
         max_workspaces: usize,
     ) -> Result<ListSource, StoreError> {
+        if let Some(suffix) = &self.filter.id_suffix {
+            return Ok(ListSource::WithIdSuffix(suffix.clone()));
+        }
+
         let states = &self.filter.states;
         let candidates = match selection {
             Selection::All => None,

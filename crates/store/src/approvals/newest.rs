@@ -1,4 +1,5 @@
-//! The newest approvals of a namespace: of all, of the open ones, or of those in some workspaces.
+//! The newest approvals of a namespace: of all, of the open ones, of those in some workspaces, or
+//! of those whose ids have a suffix.
 //!
 //! Ids are UUIDv7, so they sort by time. There are several statements because each reads a
 //! different index, and names all its columns.
@@ -6,7 +7,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_api::names::{Action, Namespace, WorkspaceId};
-use approval_core::approval::{CancelCause, category::Status, period::Period};
+use approval_core::approval::{CancelCause, category::Status, id_suffix::IdSuffix, period::Period};
 use jiff::Timestamp;
 use serde_json::Value;
 use tokio_postgres::{Row, types::ToSql};
@@ -126,6 +127,33 @@ CROSS JOIN LATERAL (
 ORDER BY c.id DESC LIMIT $3"
 );
 
+/// `$6` is a [`suffix_key`]. The inner ORDER BY matches the index.
+const WITH_ID_SUFFIX: &str = concat!(
+    "\
+SELECT /* newest_approvals_with_id_suffix() */ a.id, a.workspace_id, a.action, a.state,
+    a.on_behalf_of, a.create_time, a.consume_time, a.decide_time, a.result, a.cancellation,
+    a.text_bytes, a.names
+FROM (
+    SELECT s.id FROM (
+        SELECT a.id FROM approval_authority.approvals AS a
+        WHERE reverse(right(a.id::text, 8)) COLLATE \"C\" BETWEEN $6::text AND $6::text || 'g'
+            AND a.namespace = $1
+        ORDER BY reverse(right(a.id::text, 8)) COLLATE \"C\" OFFSET 0
+    ) AS s
+    WHERE s.id < $2 AND s.id >= $5 ORDER BY s.id DESC LIMIT $3
+) AS s
+CROSS JOIN LATERAL (
+    SELECT ",
+    listed!("$4"),
+    " FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = s.id OFFSET 0
+) AS a
+ORDER BY a.id DESC"
+);
+
+/// How many of an id's last digits are indexed.
+const INDEXED_ID_DIGITS: usize = 8;
+
 /// This scans the index entry of each run in the period, but reads no other table for them.
 const RAN_IN: &str = concat!(
     "\
@@ -176,13 +204,15 @@ pub(crate) enum ListSource {
     Of(Vec<WorkspaceId>),
     /// The open ones of some workspaces.
     OpenOf(Vec<WorkspaceId>),
+    /// The approvals whose ids have a suffix. For a long suffix, it can have a few more.
+    WithIdSuffix(IdSuffix),
 }
 
 impl ListSource {
     /// `None` if it has the approvals of all workspaces.
     pub(super) fn workspaces(&self) -> Option<&[WorkspaceId]> {
         match self {
-            Self::All | Self::Open => None,
+            Self::All | Self::Open | Self::WithIdSuffix(_) => None,
             Self::Of(workspaces) | Self::OpenOf(workspaces) => Some(workspaces),
         }
     }
@@ -204,6 +234,12 @@ pub(crate) async fn newest(
     let rows = match source {
         ListSource::All => on.rows(OF_ALL, &of_all).await?,
         ListSource::Open => on.rows(OF_OPEN, &of_all).await?,
+        ListSource::WithIdSuffix(suffix) => {
+            let key = suffix_key(suffix);
+            let mut parameters = of_all.to_vec();
+            parameters.push(&key);
+            on.rows(WITH_ID_SUFFIX, &parameters).await?
+        }
         ListSource::Of(workspaces) | ListSource::OpenOf(workspaces) => {
             let is_open = matches!(source, ListSource::OpenOf(_));
             // Duplicates would be listed twice.
@@ -215,6 +251,12 @@ pub(crate) async fn newest(
         }
     };
     rows.iter().map(listed).collect()
+}
+
+/// The start of the index keys of all ids with this suffix. They sort below the same key with a
+/// `g`, which follows the last hexadecimal digit.
+pub(super) fn suffix_key(suffix: &IdSuffix) -> String {
+    suffix.digits().chars().rev().take(INDEXED_ID_DIGITS).collect()
 }
 
 /// At most `limit` approvals older than `before` that were consumed in a period, newest first.

@@ -12,7 +12,7 @@ use tokio_postgres::{
 };
 use uuid::Uuid;
 
-use super::newest::{ListSource, ListedApproval, listed};
+use super::newest::{ListSource, ListedApproval, listed, suffix_key};
 use crate::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
@@ -80,6 +80,18 @@ const OF_WORKSPACES: &str = listed_uses!(
     ORDER BY u.id DESC LIMIT $4"
 );
 
+/// `$6` is a [`suffix_key`]. The inner ORDER BY matches the index.
+const WITH_ID_SUFFIX: &str = listed_uses!(
+    "/* newest_uses_with_id_suffix() */",
+    "SELECT s.id, s.revision FROM (
+        SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
+        WHERE reverse(right(u.id::text, 8)) COLLATE \"C\" BETWEEN $6::text AND $6::text || 'g'
+            AND u.namespace = $1
+        ORDER BY reverse(right(u.id::text, 8)) COLLATE \"C\" OFFSET 0
+    ) AS s
+    WHERE s.id >= $2 AND s.id < $3 ORDER BY s.id DESC LIMIT $4"
+);
+
 pub(super) const READ: &str = "\
 SELECT /* read_uses() */ e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
 FROM unnest($2::uuid[]) AS q (id)
@@ -121,6 +133,12 @@ pub(super) async fn newest(
     let of_all: [&(dyn ToSql + Sync); 5] = [&namespace, &ids.start, &ids.end, &limit, &with_names];
     let rows = match source {
         ListSource::All | ListSource::Open => on.rows(OF_ALL, &of_all).await?,
+        ListSource::WithIdSuffix(suffix) => {
+            let key = suffix_key(suffix);
+            let mut parameters = of_all.to_vec();
+            parameters.push(&key);
+            on.rows(WITH_ID_SUFFIX, &parameters).await?
+        }
         ListSource::Of(workspaces) | ListSource::OpenOf(workspaces) => {
             // Duplicates would be listed twice.
             let workspaces = BTreeSet::from_iter(workspaces.iter().map(WorkspaceId::as_str));

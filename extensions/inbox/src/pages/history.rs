@@ -38,6 +38,7 @@ use crate::{
     Inbox,
     auth::current_user::CurrentUser,
     form::Query,
+    history_query::typed_id,
     view::{
         layout::{Layout, Problem, render},
         list::{budget_use::BudgetUseRow, row::Row},
@@ -89,6 +90,8 @@ struct HistoryPage<'a> {
     problem: Option<String>,
     /// The link to the same list with the pending requests, if they are left out by default.
     with_pending: Option<String>,
+    /// The link to a text search, if the words were looked up as an id.
+    mentions: Option<String>,
     days: Vec<Day>,
     retention_warning: Option<String>,
     /// How far back the search got, if it stopped before the page was full.
@@ -109,6 +112,7 @@ impl<'a> HistoryPage<'a> {
             filters: Filters::new(query, user.caller.policy(), listed),
             problem: None,
             with_pending: None,
+            mentions: None,
             days: Vec::new(),
             retention_warning: None,
             searched: None,
@@ -212,6 +216,7 @@ async fn render_page(
             "" => Some(link_with(user, query, "state", result_filter::ALL)),
             _ => None,
         },
+        mentions: mentions_link(user, query, &rows),
         retention_warning: deleted_until.map(convert::timestamp).map(retention_warning),
         searched: if rows.len() < PAGE_SIZE { found.rest.and_then(time_of) } else { None },
         days: by_day(rows),
@@ -232,6 +237,25 @@ pub(super) fn form_with_problem(
         ..HistoryPage::new(user, query, &[])
     };
     render(StatusCode::BAD_REQUEST, &page)
+}
+
+/// A search for an id finds only that row. In quotation marks, it also finds the rows that mention
+/// the id.
+fn mentions_link(
+    user: &CurrentUser,
+    query: &ListQuery,
+    rows: &[(Uuid, HistoryRow)],
+) -> Option<String> {
+    let typed = typed_id(&query.words)?;
+    if !rows.iter().any(|(id, _)| typed.matches(*id)) {
+        return None;
+    }
+
+    let quoted = format!("\"{}\"", query.words.as_str());
+    let mut fields = query.history_fields();
+    fields.retain(|(name, _)| *name != "words");
+    fields.push(("words", &quoted));
+    Some(link("/history", &user.namespace, &fields))
 }
 
 /// The link to the history with the query's filters, and one more field.

@@ -316,6 +316,35 @@ async fn list_is_filtered_by_state_action_and_position() {
     assert_eq!(invalid_fields(alice.list(id_as_token).await), ["page_token"]);
 }
 
+#[tokio::test]
+async fn list_is_filtered_by_the_end_of_an_id() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let id = create_seven_requests(&backend).await.remove(3);
+    let ending_in =
+        |text: &str| ListApprovalsRequest { id_suffix: text.to_owned(), ..Default::default() };
+
+    for text in [&id[..], &id[20..], &id[28..].to_uppercase(), &id[29..]] {
+        let found = alice.list(ending_in(text)).await.unwrap().approvals;
+        assert_eq!(ids(&found), std::slice::from_ref(&id), "{text}");
+    }
+
+    let denied = vec![ApprovalState::Denied.into()];
+    for request in [
+        // Only the last eight digits are indexed.
+        ending_in(&format!("f{}", &id[1..])),
+        ListApprovalsRequest { states: denied, ..ending_in(&id) },
+        ListApprovalsRequest { before_id: id.clone(), ..ending_in(&id) },
+        ListApprovalsRequest { workspace_ids: vec!["other".to_owned()], ..ending_in(&id) },
+    ] {
+        let listed = alice.list(request.clone()).await;
+        assert!(listed.unwrap().approvals.is_empty(), "{request:?}");
+    }
+
+    for text in ["abc", "2233aab%", &format!("{id}0")] {
+        assert_eq!(invalid_fields(alice.list(ending_in(text)).await), ["id_suffix"], "{text}");
+    }
+}
+
 /// Regression: a dozen requests with the largest context made a page too large for clients.
 #[tokio::test]
 async fn no_page_is_too_large_for_a_client() {

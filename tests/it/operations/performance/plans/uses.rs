@@ -339,7 +339,8 @@ async fn periods(viewer: &Caller) {
             page_size: 500,
             ..Default::default()
         };
-        viewer.list(list).await.unwrap();
+        viewer.list(list.clone()).await.unwrap();
+        viewer.list(ListApprovalsRequest { id_suffix: "aabb".to_owned(), ..list }).await.unwrap();
     }
 }
 

@@ -5,12 +5,14 @@ use approval_api::{
     names::{Namespace, WorkspaceId},
 };
 use approval_client::proto::{Approval, ApprovalState};
+use approval_core::approval::id_suffix::IdSuffix;
 use approval_display as display;
 use approval_display::{SHORT_ID_DIGITS, requester, short_id};
 use jiff::Timestamp;
 use reqwest::Url;
 use uuid::Uuid;
 
+use self::lookup::MAX_SEARCHED_APPROVALS;
 use super::{
     authority::Authority,
     exit::{CommandFailure, Exit},
@@ -22,12 +24,7 @@ use super::{
     workspace::names::WorkspaceNames,
 };
 
-/// Minimum number of id digits, so that a typo rarely matches another approval.
-const MIN_ID_DIGITS: usize = 4;
-
-/// How many approvals are searched after the open ones, so that a typo does not fetch the whole
-/// history. This is one full page from the server.
-const MAX_SEARCHED_APPROVALS: usize = 500;
+mod lookup;
 
 /// The approvals for which the name of their workspace can stand.
 #[derive(Clone, Copy)]
@@ -78,11 +75,7 @@ impl ApprovalRef {
             return Ok(Self { text: id.to_string(), digits, link_namespace: Some(namespace) });
         }
         WorkspaceId::parse(text).map_err(|error| error.to_string())?;
-        let mut digits = text.to_ascii_lowercase().replace('-', "");
-        let is_id = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        if !is_id || !(MIN_ID_DIGITS..=32).contains(&digits.len()) {
-            digits.clear();
-        }
+        let digits = IdSuffix::parse(text).map(|id| id.digits().to_owned()).unwrap_or_default();
         Ok(Self { text: text.to_owned(), digits, link_namespace: None })
     }
 
@@ -175,15 +168,14 @@ impl Authority {
         target: &ApprovalRef,
         wanted: Wanted<'_>,
     ) -> Result<Approval, CommandFailure> {
-        let states = wanted.states;
-        let are_all_open = states
-            .iter()
-            .all(|state| matches!(state, ApprovalState::Pending | ApprovalState::Approved));
-        // Few are open at once.
-        let all = if are_all_open { usize::MAX } else { MAX_SEARCHED_APPROVALS };
+        let mut is_whole_history = false;
+        for states in [wanted.states, &[]] {
+            // A workspace stands only for approvals in the wanted states.
+            if states.is_empty() && target.digits.is_empty() {
+                break;
+            }
 
-        for (searched, limit) in [(states, all), (&[], MAX_SEARCHED_APPROVALS)] {
-            let listed = self.in_states(searched, limit).await;
+            let listed = self.possible_matches(target, states).await;
             let listed = listed.map_err(|failure| match failure.exit {
                 Exit::Refused => failure.with_advice(
                     "if you may not list approvals, use the full id instead of a workspace or a \
@@ -191,7 +183,8 @@ impl Authority {
                 ),
                 _ => failure,
             })?;
-            match target.candidates(&listed, wanted).as_slice() {
+            is_whole_history = listed.is_whole_history;
+            match target.candidates(&listed.approvals, wanted).as_slice() {
                 [] => {}
                 // A list lacks the details that come from stops and earlier requests.
                 [one] => return self.get(&one.id).await,
@@ -202,7 +195,7 @@ impl Authority {
             }
         }
 
-        let failure = unknown(self, target, wanted);
+        let failure = unknown(self, target, wanted, is_whole_history);
         match WorkspaceNames::search(self, [&target.text]).await.suggest_ids(&target.text) {
             Some(advice) => Err(failure.with_advice(&advice)),
             None => Err(failure),
@@ -232,13 +225,20 @@ fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) ->
     CommandFailure::new(Exit::Usage, message)
 }
 
-fn unknown(authority: &Authority, target: &ApprovalRef, wanted: Wanted<'_>) -> CommandFailure {
+fn unknown(
+    authority: &Authority,
+    target: &ApprovalRef,
+    wanted: Wanted<'_>,
+    is_whole_history: bool,
+) -> CommandFailure {
     let states = wanted.describe();
     let text = quoted(&target.text);
     let place = authority.in_namespace();
     let mut message =
         format!("no approval that you can see {place} is {states} in workspace {text}");
-    if !target.digits.is_empty() {
+    if is_whole_history {
+        message.push_str(", and none has this short id");
+    } else if !target.digits.is_empty() {
         message.push_str(&format!(
             ", and no open approval or any of the newest {MAX_SEARCHED_APPROVALS} has this \
              short id; for an older one, use the full id from `{}`",
