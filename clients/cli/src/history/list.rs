@@ -38,6 +38,9 @@ use crate::{
     workspace::names::WorkspaceNames,
 };
 
+/// How many rows `list` prints as text in a terminal, unless it has `--limit`.
+const TERMINAL_PAGE_SIZE: usize = 50;
+
 /// Filters by workspace.
 #[derive(Args)]
 pub(crate) struct WorkspaceFilter {
@@ -105,14 +108,14 @@ pub struct List {
     /// Only those requested or run before this date or time. That day is not included.
     #[arg(long, value_name = "DATE", value_parser = record::parse_time)]
     until: Option<Timestamp>,
-    /// Show at most this many, newest first.
+    /// Show at most this many, newest first [default: 50 as text in a terminal, otherwise all]
     #[arg(long, value_name = "NUMBER")]
     limit: Option<NonZeroUsize>,
     /// Only approvals requested before the one with this id.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     before: String,
-    /// Continue a search with the same filters. Text for a terminal stops after five seconds, and
-    /// prints this token. Other output has no time limit.
+    /// Continue a list with the same filters. Text for a terminal stops after one page or five
+    /// seconds, and prints this token. Other output is complete.
     #[arg(long, value_name = "TOKEN", default_value = "", hide_default_value = true)]
     page_token: String,
     /// The output format.
@@ -298,8 +301,10 @@ impl List {
         }
 
         // A script would take a part of the list for all of it.
-        let timeout = if io::stdout().is_terminal() { CALL_TIMEOUT } else { Duration::MAX };
-        let listed = authority.list(request, category, limit, timeout).await?;
+        let is_terminal = io::stdout().is_terminal();
+        let timeout = if is_terminal { CALL_TIMEOUT } else { Duration::MAX };
+        let size = if is_terminal && self.limit.is_none() { TERMINAL_PAGE_SIZE } else { limit };
+        let listed = authority.list(request, category, size, timeout).await?;
         let listing = Listing::new(&authority, &listed.approvals).await;
 
         let records = HistoryRecord::all(&listed);
@@ -312,7 +317,7 @@ impl List {
 
         if records.len() < limit && !listed.next_page_token.is_empty() {
             print_stderr(&format!(
-                "the list is incomplete; to search further back, add --page-token {}",
+                "the list is incomplete; for older rows, add --page-token {}",
                 listed.next_page_token
             ));
         }
