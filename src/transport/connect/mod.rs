@@ -3,44 +3,42 @@
 //!
 //! A call over plain HTTP is translated to gRPC before any service sees it, so credentials, limits,
 //! deadlines and permissions are the same. Only unary calls are served this way, not streams.
-//!
-//! Web pages must not reach the services. A cross-origin page can send a `POST` of a simple media
-//! type without a preflight request, and the browser adds the user's client certificate. So a call
-//! needs one of the exact media types below, and must not have an `Origin`.
 
 use std::{
-    collections::HashMap,
     convert::Infallible,
     io::{self, Read},
-    sync::{Arc, LazyLock},
+    sync::Arc,
     task::{Context, Poll},
 };
 
 use approval_core::error::Error;
-use approval_engine::auth::permissions::grants_for;
 use approval_limits::Limit;
 use approval_runtime::listener::Peer;
-use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use flate2::read::GzDecoder;
 use futures_util::future::{BoxFuture, Either};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full};
-use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
+use prost_reflect::MethodDescriptor;
 use serde::Serialize;
 use tonic::{
     Code, Status,
     body::Body,
     codegen::{Bytes, Service},
 };
-use tonic_types::pb;
 
+use self::{
+    detect::detect_protocol,
+    wire_error::{error, http_status},
+};
 use super::{
     bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
     call_slot::CallSlot,
     limits::CallLimits,
 };
 use crate::proto::{self, grpc_status::to_status};
+
+mod detect;
+mod wire_error;
 
 /// A parsed message takes at most this many times the memory of its JSON.
 const JSON_MEMORY_FACTOR: usize = 80;
@@ -50,14 +48,6 @@ const ERROR_RESPONSE_BYTES: usize = 4 * 1024;
 
 /// The maximum number of characters of a JSON error message. Parsers include their input in it.
 const MAX_JSON_ERROR_CHARS: usize = 200;
-
-/// Flags of a message that ends a stream.
-const END_OF_STREAM: u8 = 2;
-
-const GRPC_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
-const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("connect-timeout-ms");
-const VERSION_HEADER: HeaderName = HeaderName::from_static("connect-protocol-version");
-const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// The wire protocol and compression of a call.
 #[derive(Clone, Copy, Debug, Default)]
@@ -133,151 +123,6 @@ pub(super) async fn respond_unauthenticated(
     bodies::discard(request.into_body()).await;
     slot.complete();
     bodies::hold_slot(response, slot)
-}
-
-/// Why a request is not a valid call.
-struct ProtocolError {
-    http: StatusCode,
-    code: Code,
-    why: &'static str,
-    /// Whether the client expects a stream.
-    in_stream: Option<HeaderValue>,
-}
-
-impl ProtocolError {
-    fn new(http: StatusCode, code: Code, why: &'static str) -> Self {
-        Self { http, code, why, in_stream: None }
-    }
-
-    fn respond(self) -> http::Response<Body> {
-        let error = error(&Status::new(self.code, self.why));
-        let Some(media_type) = self.in_stream else {
-            let mut response = respond(self.http, json_type(), json_bytes(&error));
-            if self.http == StatusCode::METHOD_NOT_ALLOWED {
-                response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
-            }
-            return response;
-        };
-        let end = json_bytes(&HashMap::from([("error", error)]));
-        respond(StatusCode::OK, media_type, framed(END_OF_STREAM, &end).into())
-    }
-}
-
-/// Detects the protocol of a request, and gives it gRPC headers.
-fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
-    if request.headers().contains_key(header::ORIGIN) {
-        let why = "calls from web pages are not allowed";
-        return refuse(StatusCode::FORBIDDEN, Code::PermissionDenied, why);
-    }
-    if request.method() != Method::POST {
-        let why = "calls must use POST";
-        return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, why);
-    }
-
-    let codec: fn(&'static MethodDescriptor) -> Codec = match media_type(request.headers()) {
-        Some("application/grpc" | "application/grpc+proto") => return accept_grpc(request),
-        Some("application/json") => Codec::Json,
-        Some("application/proto") => Codec::Proto,
-        Some("application/connect+json" | "application/connect+proto") if is_stream(request) => {
-            let why = "this stream is only available over gRPC";
-            let in_stream = request.headers().get(header::CONTENT_TYPE).cloned();
-            return Err(ProtocolError {
-                in_stream,
-                ..ProtocolError::new(StatusCode::OK, Code::Unimplemented, why)
-            });
-        }
-        _ => {
-            let why =
-                "content-type must be application/json, application/proto or application/grpc";
-            return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, why);
-        }
-    };
-
-    let Some(method) = proto::method(request.uri().path()) else {
-        return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "unknown method");
-    };
-    if method.is_server_streaming() {
-        let why = "this call is a stream, which is only available over gRPC; over plain HTTP, call \
-             GetApproval or ListApprovals";
-        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::Unimplemented, why);
-    }
-
-    accept_connect(request.headers_mut(), codec(method))
-}
-
-fn is_stream(request: &http::Request<Body>) -> bool {
-    proto::method(request.uri().path()).is_some_and(MethodDescriptor::is_server_streaming)
-}
-
-fn accept_grpc(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
-    if request.version() != Version::HTTP_2 {
-        let why = "gRPC needs HTTP/2; over HTTP/1.1, send application/json";
-        return refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, Code::Unimplemented, why);
-    }
-
-    let is_gzip = request.headers().get(GRPC_ENCODING).is_some_and(|encoding| encoding == "gzip");
-    // Only `AuthLayer` decompresses, so this applies only to the calls that it protects.
-    let is_compressed = is_gzip && !grants_for(request.uri().path()).is_empty();
-    if is_compressed {
-        request.headers_mut().remove(GRPC_ENCODING);
-    }
-    Ok(Protocol { codec: Codec::Grpc, is_compressed })
-}
-
-/// Checks the headers of a Connect call, and replaces them with their gRPC equivalents.
-fn accept_connect(headers: &mut HeaderMap, codec: Codec) -> Result<Protocol, ProtocolError> {
-    if headers.get(VERSION_HEADER).is_some_and(|version| version != "1") {
-        let why = "connect-protocol-version must be 1";
-        return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
-    }
-    if let Some(milliseconds) = headers.remove(TIMEOUT_HEADER) {
-        let Some(timeout) = timeout(&milliseconds) else {
-            let why = "connect-timeout-ms must be a number of at most ten digits";
-            return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
-        };
-        headers.insert("grpc-timeout", timeout);
-    }
-
-    let is_compressed = match headers.remove(header::CONTENT_ENCODING) {
-        None => false,
-        Some(encoding) if encoding == "identity" => false,
-        Some(encoding) if encoding == "gzip" => true,
-        Some(_) => {
-            let why = "content-encoding must be gzip or absent";
-            return refuse(StatusCode::NOT_IMPLEMENTED, Code::Unimplemented, why);
-        }
-    };
-
-    headers.insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
-    headers.remove(header::CONTENT_LENGTH);
-    Ok(Protocol { codec, is_compressed })
-}
-
-fn refuse(http: StatusCode, code: Code, why: &'static str) -> Result<Protocol, ProtocolError> {
-    Err(ProtocolError::new(http, code, why))
-}
-
-/// The media type without parameters. None if it is missing, or there are several.
-fn media_type(headers: &HeaderMap) -> Option<&str> {
-    let mut types = headers.get_all(header::CONTENT_TYPE).iter();
-    let (media_type, None) = (types.next()?.to_str().ok()?, types.next()) else { return None };
-    Some(media_type.split(';').next().unwrap_or_default().trim())
-}
-
-/// The `grpc-timeout` value for a timeout: at most eight digits and a unit.
-fn timeout(milliseconds: &HeaderValue) -> Option<HeaderValue> {
-    let text = milliseconds.to_str().ok()?;
-    let is_number = text.len() <= 10 && text.bytes().all(|digit| digit.is_ascii_digit());
-    if !is_number {
-        return None;
-    }
-
-    let milliseconds: u64 = text.parse().ok()?;
-    let timeout = match milliseconds {
-        ..100_000_000 => format!("{milliseconds}m"),
-        _ => format!("{}S", milliseconds / 1_000),
-    };
-    HeaderValue::from_str(&timeout).ok()
 }
 
 impl Protocol {
@@ -429,43 +274,6 @@ fn respond(status: StatusCode, media_type: HeaderValue, body: Bytes) -> http::Re
     response
 }
 
-static DETAIL_DESCRIPTORS: LazyLock<Option<DescriptorPool>> =
-    LazyLock::new(|| DescriptorPool::decode(pb::FILE_DESCRIPTOR_SET).ok());
-
-/// An error in the Connect wire format.
-#[derive(Serialize)]
-struct WireError {
-    code: &'static str,
-    message: String,
-    details: Vec<WireErrorDetail>,
-}
-
-#[derive(Serialize)]
-struct WireErrorDetail {
-    r#type: String,
-    /// The message, in base64.
-    value: String,
-    /// The same message in human-readable form.
-    debug: Option<DynamicMessage>,
-}
-
-fn error(status: &Status) -> WireError {
-    let all = pb::Status::decode(status.details()).unwrap_or_default().details;
-    let details = all.into_iter().map(error_detail).collect();
-    WireError { code: code_name(status.code()), message: status.message().to_owned(), details }
-}
-
-fn error_detail(detail: prost_types::Any) -> WireErrorDetail {
-    let name = detail.type_url.rsplit('/').next().unwrap_or_default();
-    let known = DETAIL_DESCRIPTORS.as_ref().and_then(|pool| pool.get_message_by_name(name));
-    let read = known.and_then(|known| DynamicMessage::decode(known, &*detail.value).ok());
-    WireErrorDetail {
-        r#type: name.to_owned(),
-        value: STANDARD_NO_PAD.encode(&detail.value),
-        debug: read,
-    }
-}
-
 /// The gRPC status in a response's headers or trailers, unless it is OK.
 fn error_status(headers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
@@ -474,46 +282,6 @@ fn error_status(headers: &HeaderMap) -> Option<Status> {
 fn json_bytes(json: &impl Serialize) -> Bytes {
     // Strings and messages can always be serialized.
     serde_json::to_vec(json).unwrap_or_default().into()
-}
-
-fn code_name(code: Code) -> &'static str {
-    match code {
-        // Only errors are written, so `Ok` does not occur.
-        Code::Ok | Code::Unknown => "unknown",
-        Code::Cancelled => "canceled",
-        Code::InvalidArgument => "invalid_argument",
-        Code::DeadlineExceeded => "deadline_exceeded",
-        Code::NotFound => "not_found",
-        Code::AlreadyExists => "already_exists",
-        Code::PermissionDenied => "permission_denied",
-        Code::ResourceExhausted => "resource_exhausted",
-        Code::FailedPrecondition => "failed_precondition",
-        Code::Aborted => "aborted",
-        Code::OutOfRange => "out_of_range",
-        Code::Unimplemented => "unimplemented",
-        Code::Internal => "internal",
-        Code::Unavailable => "unavailable",
-        Code::DataLoss => "data_loss",
-        Code::Unauthenticated => "unauthenticated",
-    }
-}
-
-/// The HTTP status of an error, as the protocol specifies.
-fn http_status(code: Code) -> StatusCode {
-    let status = match code {
-        Code::Cancelled => 499,
-        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
-        Code::Unauthenticated => 401,
-        Code::PermissionDenied => 403,
-        Code::NotFound => 404,
-        Code::AlreadyExists | Code::Aborted => 409,
-        Code::ResourceExhausted => 429,
-        Code::Unimplemented => 501,
-        Code::Unavailable => 503,
-        Code::DeadlineExceeded => 504,
-        Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss => 500,
-    };
-    StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 #[cfg(test)]

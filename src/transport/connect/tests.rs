@@ -1,21 +1,6 @@
 use super::*;
 
 #[test]
-fn connect_timeout_is_converted_to_grpc_timeout() {
-    for (sent, expected) in [
-        ("1500", Some("1500m")),
-        ("99999999", Some("99999999m")),
-        ("9999999999", Some("9999999S")),
-        ("12345678901", None),
-        ("+5", None),
-        ("", None),
-    ] {
-        let read = timeout(&HeaderValue::from_static(sent));
-        assert_eq!(read.as_ref().map(|value| value.to_str().unwrap()), expected, "{sent}");
-    }
-}
-
-#[test]
 fn decompression_stops_at_the_request_limit() {
     let compress = |bytes: usize| {
         let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
