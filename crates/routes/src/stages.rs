@@ -2,7 +2,7 @@
 
 use crate::{
     Cause, Effect, ParsedRequest, Refusal, Route, Transport, Treatment,
-    build::source::RequestParts,
+    build::request_parts::RequestParts,
     check, grpc, matching,
     read::{call::Call, tool_call::ToolCall},
 };

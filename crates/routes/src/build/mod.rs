@@ -3,8 +3,10 @@
 pub(crate) mod covered;
 pub(crate) mod credentials;
 pub(crate) mod gated;
+pub(crate) mod numbers;
 pub(crate) mod operation;
 pub(crate) mod path_variants;
+pub(crate) mod request_parts;
 pub(crate) mod secrets;
 pub(crate) mod source;
 pub(crate) mod tool_meta;

@@ -15,9 +15,11 @@ use serde_json::{Map, Value, json};
 
 use super::{
     covered::Covered,
+    numbers::decimal,
     path_variants::other_workspaces,
+    request_parts::RequestParts,
     secrets::is_secret_field,
-    source::{Location, RequestParts, Source, decimal},
+    source::{Location, Source},
     undeclared,
     volatile::volatile_query_fields,
 };

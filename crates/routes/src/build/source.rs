@@ -3,40 +3,19 @@
 
 use std::fmt;
 
-use approval_api::{digest::LARGEST_INTEGER, json};
+use approval_api::json;
 use serde::Deserialize;
-use serde_json::{Number, Value, value::RawValue};
+use serde_json::{Value, value::RawValue};
 
-use crate::{
-    HttpRequest, InvalidValue,
-    matching::template::Template,
-    original_header,
-    read::{
-        body::{Body, BodyKind},
-        call::Call,
-        form_fields::{Field, at, is_same_field, matches_pattern, names, normalise_name, pairs},
-    },
+use super::{
+    numbers::shown,
+    request_parts::{RequestParts, named},
 };
-
-/// Headers that clients and proxies add automatically. They never conflict with a field of the same
-/// name elsewhere.
-const STANDARD_HEADERS: [&str; 12] = [
-    "accept",
-    "cookie",
-    "date",
-    "expect",
-    "forwarded",
-    "from",
-    "host",
-    "origin",
-    "priority",
-    "range",
-    "referer",
-    "via",
-];
-
-/// The number of decimal digits that a double always preserves (`f64::DIGITS`).
-const EXACT_DIGITS: usize = f64::DIGITS as usize;
+use crate::{
+    InvalidValue,
+    matching::template::Template,
+    read::form_fields::{Field, at, is_same_field, matches_pattern, names},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
@@ -63,33 +42,6 @@ enum SourceKind {
 enum Piece {
     Plain(String),
     Field(String),
-}
-
-/// The parts of a request from which values come.
-pub(crate) struct RequestParts<'a> {
-    pub(crate) request: &'a HttpRequest<'a>,
-    /// The fields of the path.
-    pub(crate) path: &'a [(String, String)],
-    pub(crate) query: Vec<(String, String)>,
-    pub(crate) body: &'a Body<'a>,
-    pub(crate) arguments: Option<&'a RawValue>,
-    /// All fields outside the path.
-    fields: Vec<SeenField>,
-}
-
-/// A field, to be compared with others.
-struct SeenField {
-    /// The normalised name and its last part: `modelid` and `id` for `model.Id`.
-    names: [String; 2],
-    /// The field's value if it is in a JSON body, without the quotes of a string.
-    json_value: Option<String>,
-}
-
-impl SeenField {
-    fn new(name: &str, json_value: Option<String>) -> Self {
-        let last = name.rsplit('.').next().unwrap_or_default();
-        Self { names: [normalise_name(name), normalise_name(last)], json_value }
-    }
 }
 
 impl Source {
@@ -304,145 +256,6 @@ pub(crate) enum Location {
     Arguments,
 }
 
-impl<'a> RequestParts<'a> {
-    pub(crate) fn new(
-        request: &'a HttpRequest<'a>,
-        path: &'a [(String, String)],
-        body: &'a Body<'a>,
-        call: Option<&Call<'a>>,
-    ) -> Self {
-        let query = pairs(request.query().unwrap_or_default());
-        let headers = request.headers.iter().map(|(name, _)| *name);
-        let headers =
-            headers.filter(|name| !name.starts_with(':') && !STANDARD_HEADERS.contains(name));
-        let cookies = request
-            .headers
-            .iter()
-            .filter(|(name, _)| original_header(name) == "cookie")
-            // A line feed separates the values of a repeated header.
-            .flat_map(|(_, value)| value.split([';', '\n']))
-            .filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
-        let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
-        let mut fields: Vec<SeenField> = others.map(|name| SeenField::new(name, None)).collect();
-
-        // In a tool call, the body's own fields are just the JSON-RPC envelope, so they are
-        // skipped.
-        if call.is_none() {
-            let members = body.members().into_iter();
-            fields.extend(members.map(|(name, value)| SeenField::new(&name, Some(value))));
-            fields.extend(body.form.iter().map(|(name, _)| SeenField::new(name, None)));
-        }
-
-        Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
-    }
-
-    /// Refuses a field that appears twice, or in two places.
-    fn check_once(&self, name: &str) -> Result<(), String> {
-        let path = self.path.iter().find(|(other, _)| is_same_field(other, name));
-        let known = normalise_name(name);
-        let others = self.fields.iter().filter(|field| field.names.contains(&known));
-
-        let times_in_path = usize::from(path.is_some());
-        let elsewhere = others.filter(|field| {
-            // A `PUT` often repeats the id of its path in the body.
-            let repeats_path_value = field.json_value.is_some()
-                && field.json_value.as_ref() == path.map(|(_, value)| value);
-            !repeats_path_value
-        });
-        match times_in_path + elsewhere.count() {
-            0 | 1 => Ok(()),
-            _ => Err(format!("the request has the field {name:?} twice, or in two places")),
-        }
-    }
-
-    /// The value of a header. Refuses a header with several values.
-    fn single_header(&self, name: &str) -> Result<Option<&str>, String> {
-        let original = self.request.header(name);
-        // The backend may read grpc-gateway's copy, which an approval may not cover.
-        for (copy, value) in self.request.headers {
-            if *copy != name && original_header(copy) == name && Some(*value) != original {
-                return Err(format!(
-                    "the header {copy} must have the same value as {name}; behind \
-                     grpc-gateway, the route should read header:{copy}"
-                ));
-            }
-        }
-
-        match original {
-            // Proxies join two headers with a comma.
-            Some(value) if value.contains(',') => {
-                Err(format!("the header {name} must have one value, without a comma"))
-            }
-            value => Ok(value),
-        }
-    }
-
-    fn in_body(&self, pointer: &str) -> Result<Option<Value>, String> {
-        match (self.body.kind, self.body.json) {
-            (BodyKind::Empty, _) => Ok(None),
-            (BodyKind::Json, Some(json)) => {
-                Ok(at(json, pointer)?.map(|value| shown(&json::Tree::new(value))))
-            }
-            (BodyKind::Form, _) => {
-                let value = named(&self.body.form, pointer.trim_start_matches('/'))?;
-                Ok(value.map(|value| Value::String(value.to_owned())))
-            }
-            _ => Err("is neither JSON nor a plain form".to_owned()),
-        }
-    }
-}
-
-/// The value of a field, which must be named exactly as in the policy.
-fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, String> {
-    match fields.iter().find(|(other, _)| is_same_field(other, name)) {
-        Some((other, _)) if other != name => {
-            Err(format!("the request has {other:?} instead of {name:?}"))
-        }
-        found => Ok(found.map(|(_, value)| value.as_str())),
-    }
-}
-
-/// Converts a value for a context. A number that a double cannot represent becomes a string, as
-/// written.
-fn shown(value: &json::Tree<'_>) -> Value {
-    match &value.children {
-        json::Children::Fields(fields) => {
-            fields.iter().map(|(name, value)| (name.as_ref(), shown(value))).collect()
-        }
-        json::Children::Items(items) => items.iter().map(shown).collect(),
-        json::Children::None => match serde_json::from_str(value.text) {
-            Ok(Value::Number(number)) if !is_exact(&number, value.text) => value.text.into(),
-            Ok(value) => value,
-            Err(_) => value.text.into(),
-        },
-    }
-}
-
-/// The number in a plain decimal string, such as `5.00`, if a double holds it exactly. Backends
-/// disagree about other notations: `010` can be 8, and `1e3` can be 1.
-pub(crate) fn decimal(text: &str) -> Option<Number> {
-    if !text.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) {
-        return None;
-    }
-    // JSON's grammar refuses leading zeros, and a point without digits on both sides.
-    serde_json::from_str::<Number>(text).ok()?;
-    let text =
-        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
-    serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
-}
-
-/// Whether the `written` number is within a double's precision, and does not underflow. Subnormal
-/// doubles have fewer digits: `3e-324` would be shown as `5e-324`.
-fn is_exact(number: &Number, written: &str) -> bool {
-    let value = number.as_f64().unwrap_or(f64::NAN);
-    let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
-    let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-    let digits = digits.trim_start_matches('0').len();
-    let underflows = value.abs() < f64::MIN_POSITIVE && digits > 0;
-    let may_be_rounded = number.is_f64() && (digits > EXACT_DIGITS || underflows);
-    value.abs() <= LARGEST_INTEGER && !may_be_rounded
-}
-
 impl TryFrom<String> for Source {
     type Error = InvalidValue;
 
@@ -500,29 +313,6 @@ impl fmt::Display for Source {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_number_that_a_double_cannot_hold_is_shown_as_text() {
-        for (written, is_number) in [
-            ("20", true),
-            ("-1.50", true),
-            ("9007199254740991", true),
-            ("9007199254740992", false),
-            ("725653563933458433", false),
-            ("123456789012345678901234567890", false),
-            ("0.1234567890123456789", false),
-            ("1e-400", false),
-            ("3e-324", false),
-            ("-3e-324", false),
-            ("3e-308", true),
-            ("0.000", true),
-        ] {
-            let list = format!("[{written}]");
-            let value = shown(&json::Tree::new(json::written(list.as_bytes()).unwrap()));
-            assert_eq!(value[0].is_number(), is_number, "{written}: {value}");
-            assert!(is_number || value[0] == written, "{written}: {value}");
-        }
-    }
 
     #[test]
     fn value_read_by_a_route_cannot_be_ignored() {

@@ -4,7 +4,8 @@
 use serde_json::value::RawValue;
 
 use super::{
-    source::{Location, RequestParts, Source},
+    request_parts::RequestParts,
+    source::{Location, Source},
     volatile::volatile_query_fields,
 };
 use crate::{

@@ -10,10 +10,7 @@ use serde_json::{Map, Value, value::RawValue};
 use super::{
     Cause, Effect, GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool,
     Transport, Treatment,
-    build::{
-        source::{Location, RequestParts},
-        undeclared,
-    },
+    build::{request_parts::RequestParts, source::Location, undeclared},
     read::{
         body::{Body, BodyKind},
         call::{Call, CallKind},
