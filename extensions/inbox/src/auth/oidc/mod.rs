@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_api::{escape::Visible, text_file};
+use approval_api::text_file;
 use approval_core::{approval::people::comparable::contains_address, error::Error};
 use approval_runtime::telemetry::outage::Outage;
 use approval_service::{
@@ -21,14 +21,13 @@ use approval_service::{
     },
     urls::is_secure_url,
 };
-use aws_lc_rs::hmac;
 use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use jiff::Timestamp;
 use reqwest::{
-    Client, RequestBuilder, Response, StatusCode, Url,
+    Client, RequestBuilder, Response, Url,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 use serde::{Deserialize, de::DeserializeOwned};
@@ -36,8 +35,13 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 
+pub use self::error::LoginError;
+pub(super) use self::error::describe_refusal;
 use super::token_response::OidcTokens;
 use crate::config::InboxConfig;
+
+mod error;
+mod terminal_code;
 
 /// How long the provider's metadata is cached.
 const DISCOVERY_TTL: Duration = Duration::from_hours(1);
@@ -56,8 +60,6 @@ const MAX_LOGIN_AGE_SECS: &str = "10";
 const ANY_LOGIN_AGE_SECS: &str = "31536000";
 
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
-
-const MAX_REFUSAL_CHARS: usize = 500;
 
 /// The minimum time between two log lines about refused codes. Anyone can submit a code.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -111,64 +113,6 @@ pub(crate) struct LoggedIn {
     pub(crate) token: String,
     /// Why the claims that the ID token lacks could not be read.
     pub(crate) userinfo_failure: Option<LoginError>,
-}
-
-/// Why a login failed. It holds no secrets.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum LoginError {
-    #[error("{0} cannot be reached: {1}")]
-    Unreachable(String, String),
-    #[error("{0} answered {1}")]
-    Refused(String, String),
-    #[error("{provider} answered {status}: {}", describe_refusal(code, description))]
-    ErrorCode {
-        provider: String,
-        status: StatusCode,
-        /// Such as `invalid_client` or `invalid_grant` (RFC 6749, section 5.2).
-        code: String,
-        /// Empty if the provider gave none.
-        description: String,
-    },
-    #[error("{0} answered {1}")]
-    Status(String, StatusCode),
-    #[error("{0} gave a login that is not valid for this page; the log says why")]
-    Invalid(String),
-    #[error("the client secret cannot be read: {0}")]
-    Secret(String),
-    #[error("the code is not one that this page has given to a terminal")]
-    Code,
-}
-
-impl LoginError {
-    /// Whether the token endpoint rejects our client id or secret. Providers differ in the code
-    /// that comes with a 401: Keycloak sends `unauthorized_client`.
-    fn is_invalid_client(&self) -> bool {
-        match self {
-            Self::ErrorCode { status, code, .. } => {
-                *status == StatusCode::UNAUTHORIZED || code == "invalid_client"
-            }
-            Self::Status(_, status) => *status == StatusCode::UNAUTHORIZED,
-            _ => false,
-        }
-    }
-
-    /// Some providers quote the request in their description, and anybody can read the error.
-    fn hide(&mut self, secret: &str) {
-        if let Self::ErrorCode { description, .. } = self
-            && !secret.is_empty()
-        {
-            let encoded: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
-            *description = description.replace(secret, "[hidden]").replace(&encoded, "[hidden]");
-        }
-    }
-}
-
-/// A provider's `error` and `error_description`, shortened, and without control characters.
-pub(super) fn describe_refusal(code: &str, description: &str) -> String {
-    let text =
-        if description.is_empty() { code.to_owned() } else { format!("{code}: {description}") };
-    let text: String = text.trim_end_matches('.').chars().take(MAX_REFUSAL_CHARS).collect();
-    Visible(&text).to_string()
 }
 
 /// The PKCE challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login,
@@ -360,29 +304,6 @@ impl OidcProvider {
         Ok(self.client.post(url).headers(headers).body(form.finish()))
     }
 
-    /// The code for a terminal, with proof that the person has clicked the link on our page. The
-    /// code alone is also in the browser's URL, and so in logs.
-    pub(super) async fn sign_code(&self, code: &str) -> Result<String, LoginError> {
-        let signature = hmac::sign(&self.signing_key().await?, &signing_input(code));
-        Ok(format!("{code}.{}", URL_SAFE_NO_PAD.encode(signature)))
-    }
-
-    /// Verifies the signature from `sign_code`, and returns the code.
-    pub(super) async fn verify_code<'a>(&self, signed: &'a str) -> Result<&'a str, LoginError> {
-        let (code, signature) = signed.rsplit_once('.').ok_or(LoginError::Code)?;
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| LoginError::Code)?;
-        hmac::verify(&self.signing_key().await?, &signing_input(code), &signature)
-            .map_err(|_| LoginError::Code)?;
-        Ok(code)
-    }
-
-    /// An HMAC key from the client's secret. Without a secret, anyone can redeem a code at the
-    /// provider, and the signature protects nothing.
-    async fn signing_key(&self) -> Result<hmac::Key, LoginError> {
-        let secret = self.secret().await?.unwrap_or_default();
-        Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
-    }
-
     /// The client's secret. Read each time, so that it can be replaced without a restart.
     async fn secret(&self) -> Result<Option<String>, LoginError> {
         let Some(file) = &self.secret_file else { return Ok(None) };
@@ -502,10 +423,6 @@ async fn body(mut response: Response) -> reqwest::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn signing_input(code: &str) -> Vec<u8> {
-    format!("terminal {code}").into_bytes()
-}
-
 impl fmt::Debug for OidcProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Provider({} at {})", self.client_id, self.issuer)
@@ -573,37 +490,5 @@ mod tests {
             "grant_type=authorization_code&code=a%26b&code_verifier=v&client_id=in%3Abox\
              &redirect_uri=https%3A%2F%2Finbox%2Fcallback"
         );
-    }
-
-    #[test]
-    fn description_of_a_refusal_is_one_line_without_the_secret() {
-        let mut refusal = LoginError::ErrorCode {
-            provider: "corp".to_owned(),
-            status: StatusCode::BAD_REQUEST,
-            code: "invalid_client".to_owned(),
-            description: "Wrong secret a:b (a%3Ab).\nTrace 7".to_owned(),
-        };
-
-        refusal.hide("a:b");
-
-        let text = refusal.to_string();
-        assert!(text.contains("invalid_client: Wrong secret [hidden] ([hidden])."), "{text}");
-        assert!(text.ends_with("Trace 7") && !text.contains('\n'), "{text}");
-    }
-
-    #[test]
-    fn rejected_secret_is_recognised_by_its_status_or_its_code() {
-        let error = |status, code: &str| LoginError::ErrorCode {
-            provider: "corp".to_owned(),
-            status,
-            code: code.to_owned(),
-            description: String::new(),
-        };
-        let rejected = error(StatusCode::UNAUTHORIZED, "unauthorized_client");
-        assert!(rejected.is_invalid_client());
-        assert_eq!(rejected.to_string(), "corp answered 401 Unauthorized: unauthorized_client");
-        assert!(LoginError::Status(String::new(), StatusCode::UNAUTHORIZED).is_invalid_client());
-        assert!(error(StatusCode::BAD_REQUEST, "invalid_client").is_invalid_client());
-        assert!(!error(StatusCode::BAD_REQUEST, "invalid_grant").is_invalid_client());
     }
 }
