@@ -13,9 +13,10 @@ from .errors import (
     Unauthenticated,
     Unavailable,
 )
-from .gate import AsyncGate, AsyncPermit, Gate, Permit
+from .gate import AsyncGate, Gate
 from .listing import AsyncListing, Listing
 from .operation import NOBODY, Nobody, Operation
+from .permit import AsyncPermit, Permit
 from .requests import ROOT, Decision, OperationResult, Root, ShownApproval
 from .secret import secret_digest
 from .subscription import AsyncSubscription, Message, Subscription, SubscriptionError

@@ -11,8 +11,9 @@ from google.adk.tools.tool_context import ToolContext
 from google.genai import types
 
 from .errors import ApprovalError, Pending
-from .gate import AsyncGate, AsyncPermit
+from .gate import AsyncGate
 from .operation import Operation
+from .permit import AsyncPermit
 from .tools import (
     check_async_gate,
     gated_with,

@@ -9,8 +9,9 @@ from langgraph.func import task
 from langgraph.types import Interrupt, StateSnapshot, interrupt
 
 from .errors import ApprovalError, Closed, Pending
-from .gate import AsyncGate, AsyncPermit, Gate, Permit
+from .gate import AsyncGate, Gate
 from .operation import Operation
+from .permit import AsyncPermit, Permit
 from .tools import gated_with, is_gate_pause, message_for_model, pending_details
 
 

@@ -9,8 +9,9 @@ from mcp.types import CallToolResult, ElicitRequest, ElicitRequestURLParams, Eli
 
 from .arguments import is_declared
 from .errors import ApprovalError, Closed, Pending
-from .gate import AsyncGate, AsyncPermit, Gate, Permit
+from .gate import AsyncGate, Gate
 from .operation import Operation
+from .permit import AsyncPermit, Permit
 from .tools import gated_with, message_for_model, require_after_pause, with_context
 
 _CALL: ContextVar[Context[Any, Any]] = ContextVar("call")

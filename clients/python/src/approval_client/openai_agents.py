@@ -28,8 +28,9 @@ from pydantic_core import from_json
 
 from . import proto
 from .errors import ApprovalError
-from .gate import AsyncGate, AsyncPermit
+from .gate import AsyncGate
 from .operation import Operation, request_for
+from .permit import AsyncPermit
 from .tools import call_builder, check_async_gate, gated_with, is_decided, message_for_model
 
 

@@ -9,8 +9,9 @@ from strands.interrupt import Interrupt
 
 from .arguments import is_declared
 from .errors import Pending
-from .gate import AsyncGate, AsyncPermit
+from .gate import AsyncGate
 from .operation import Operation
+from .permit import AsyncPermit
 from .tools import (
     check_async_gate,
     gated_with,

@@ -11,8 +11,9 @@ from typing import Any, get_type_hints
 from . import proto, question
 from .arguments import is_declared
 from .errors import ApprovalError, Closed, Denied, InvalidOperation, Pending, Refused, pending_message
-from .gate import AsyncGate, AsyncPermit, Gate
+from .gate import AsyncGate, Gate
 from .operation import Operation
+from .permit import AsyncPermit
 from .tool_call import ARGUMENTS_CHANGED, ARGUMENTS_CHANGED_REPORT, ToolCall, report_for
 
 
