@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from database import query
-from fastapi import Cookie, Depends, Header, HTTPException
+from fastapi import Depends, Header, HTTPException, Request
 
 
 @dataclass
@@ -29,11 +29,20 @@ def find_user(user_id: str) -> User | None:
     return next((User(**row) for row in query("SELECT * FROM users WHERE id = ?", user_id)), None)
 
 
-def signed_in(session: Annotated[str, Cookie()] = "") -> User:
+def user_with_login(login: str) -> User:
     """In this example, a login such as acme.lena is also the session and the API key."""
-    if rows := query("SELECT * FROM users WHERE tenant || '.' || name = ?", session):
+    if rows := query("SELECT * FROM users WHERE tenant || '.' || name = ?", login):
         return User(**rows[0])
     raise HTTPException(401, "Sign in first.")
+
+
+def signed_in(request: Request) -> User:
+    """Tabs share the cookie, so a page must say whom it shows before it can change anything."""
+    session = request.cookies.get("session", "")
+    shown = request.headers.get("X-Page-Login", session if request.method == "GET" else "")
+    if session and shown != session:
+        raise HTTPException(412, "Somebody else has signed in since this page was loaded. Reload it.")
+    return user_with_login(session)
 
 
 SignedIn = Annotated[User, Depends(signed_in)]
@@ -45,14 +54,22 @@ def signed_in_owner(user: SignedIn) -> User:
     return user
 
 
+def decode_header(value: str) -> str:
+    """Starlette reads headers as Latin-1, but most clients send UTF-8."""
+    try:
+        return value.encode("latin-1").decode()
+    except UnicodeDecodeError:
+        return value
+
+
 def acting(
-    session: Annotated[str, Cookie()] = "",
+    request: Request,
     x_agent_key: Annotated[str | None, Header()] = None,
     x_reason: Annotated[str, Header()] = "",
 ) -> Actor:
     if x_agent_key is not None:
-        return Actor(signed_in(x_agent_key), is_agent=True, reason=x_reason)
-    return Actor(signed_in(session), is_agent=False)
+        return Actor(user_with_login(x_agent_key), is_agent=True, reason=decode_header(x_reason))
+    return Actor(signed_in(request), is_agent=False)
 
 
 Owner = Annotated[User, Depends(signed_in_owner)]

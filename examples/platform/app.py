@@ -1,6 +1,5 @@
 """A small workspace server with tenants. People act freely, and their agents need approval."""
 
-from contextlib import asynccontextmanager
 from typing import Annotated
 
 import approvals
@@ -10,50 +9,38 @@ from accounts import Acting
 from database import DATA
 from fastapi import Body, FastAPI
 from fastapi.staticfiles import StaticFiles
-from tenants import Member, SignUp
 
 from approval_client import secret_digest
 from approval_client.asgi import HeldMiddleware
 
 DIGEST_KEY = (DATA / "digest.key").read_bytes()
 
-
-@asynccontextmanager
-async def sample_data(_: FastAPI):
-    for tenant in "acme", "globex":
-        owner = tenants.sign_up(SignUp(tenant=tenant, name="olivia"))
-        for name in "omar", "oscar":
-            tenants.add_member(owner, Member(name=name, is_owner=True))
-        for member in Member(name="lena", leads="team"), Member(name="sam"):
-            tenants.add_member(owner, member)
-    yield
-
-
-app = FastAPI(lifespan=sample_data)
+app = FastAPI()
 app.add_middleware(HeldMiddleware)
 app.include_router(approvals.router)
 app.include_router(tenants.router)
 
 
 @app.delete("/workspaces/{workspace_id}")
-def delete_workspace(actor: Acting, workspace_id: str):
-    return jobs.submit(actor, workspace_id, "delete_workspace", {})
+async def delete_workspace(actor: Acting, workspace_id: str):
+    return await jobs.submit(actor, workspace_id, "delete_workspace", {})
 
 
 @app.post("/workspaces/{workspace_id}/deprovision")
-def deprovision_workspace(actor: Acting, workspace_id: str):
-    return jobs.submit(actor, workspace_id, "deprovision_workspace", {})
+async def deprovision_workspace(actor: Acting, workspace_id: str):
+    return await jobs.submit(actor, workspace_id, "deprovision_workspace", {})
 
 
 @app.put("/workspaces/{workspace_id}/secrets/{name}")
-def write_secret(actor: Acting, workspace_id: str, name: str, value: Annotated[str, Body(embed=True)]):
+async def write_secret(actor: Acting, workspace_id: str, name: str, value: Annotated[str, Body(embed=True)]):
     digest = secret_digest(DIGEST_KEY, namespace=actor.user.tenant, workspace_id=workspace_id, name=name, value=value)
-    return jobs.submit(actor, workspace_id, "secret_write", {"name": name, "value_digest": digest}, secret_value=value)
+    context = {"name": name, "value_digest": digest}
+    return await jobs.submit(actor, workspace_id, "secret_write", context, secret_value=value)
 
 
 @app.post("/tokens")
-def mint_token(actor: Acting, scopes: Annotated[list[str], Body(embed=True)]):
-    return jobs.submit(actor, "org", "org_token_mint", {"scopes": scopes})
+async def mint_token(actor: Acting, scopes: Annotated[list[str], Body(embed=True)]):
+    return await jobs.submit(actor, "org", "org_token_mint", {"scopes": scopes})
 
 
 @app.get("/jobs/{job_id}")

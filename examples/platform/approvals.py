@@ -3,7 +3,7 @@
 from typing import Literal
 
 from accounts import SignedIn
-from authority import as_user, backend, groups_of
+from authority import as_user, backend_reader, groups_of
 from database import query
 from fastapi import APIRouter
 from fastapi.responses import StreamingResponse
@@ -14,30 +14,39 @@ from approval_client import ShownApproval, SubscriptionError, proto
 
 router = APIRouter(prefix="/approvals")
 
+PENDING = proto.APPROVAL_STATE_PENDING
+NOT_PENDING = [
+    state for state in proto.ApprovalState.values() if state not in (proto.APPROVAL_STATE_UNSPECIFIED, PENDING)
+]
 
-def with_errors(page: proto.ListApprovalsResponse) -> dict:
-    """Converts a page to JSON, and adds why each failed job has failed."""
+
+def with_jobs(page: proto.ListApprovalsResponse) -> dict:
+    """Converts a page to JSON, and adds why each job has failed or is blocked."""
     result = MessageToDict(page)
     for approval in result.setdefault("approvals", []):
-        for job in query("SELECT error FROM jobs WHERE approval_id = ?", approval["id"]):
-            approval["error"] = job["error"]
+        for job in query("SELECT error, blocked_reason FROM jobs WHERE approval_id = ?", approval["id"]):
+            approval |= {"error": job["error"], "blockedReason": job["blocked_reason"]}
     return result
 
 
 @router.get("")
 async def list_approvals(user: SignedIn, pending: bool, page_token: str = ""):
-    states = [proto.APPROVAL_STATE_PENDING] if pending else []
+    states = [PENDING] if pending else NOT_PENDING
     approvals = as_user(user).list_approvals(namespace=user.tenant, states=states, page_token=page_token)
-    return with_errors(await anext(approvals.pages()))
+    return with_jobs(await anext(approvals.pages()))
 
 
 @router.get("/mine")
-def list_own_requests(user: SignedIn):
+async def list_own_requests(user: SignedIn, pending: bool, page_token: str = ""):
     """Most users have no role at the authority, so the backend reads for them."""
-    page = next(backend.list_approvals(namespace=user.tenant, on_behalf_of=user.id).pages())
+    states = [PENDING] if pending else NOT_PENDING
+    approvals = backend_reader.list_approvals(
+        namespace=user.tenant, on_behalf_of=user.id, states=states, page_token=page_token
+    )
+    page = await anext(approvals.pages())
     for approval in page.approvals:
         approval.ClearField("reader_view")  # It is the backend's, which sees more than the user.
-    return with_errors(page)
+    return with_jobs(page)
 
 
 @router.get("/events")

@@ -2,6 +2,7 @@
 
 import os
 import sqlite3
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -21,8 +22,8 @@ def query(statement: str, *values: object) -> list[sqlite3.Row]:
 
 
 @contextmanager
-def transaction():
-    """SQLite has a single write lock. In PostgreSQL, lock the rows with SELECT ... FOR UPDATE."""
+def transaction() -> Iterator[sqlite3.Connection]:
+    """Never call the authority in here, or its outage blocks every other write."""
     with closing(connect()) as db, db:
         db.execute("BEGIN IMMEDIATE")
         yield db

@@ -2,21 +2,27 @@
 
 import json
 import uuid
-from contextlib import ExitStack
+from contextlib import closing
 from dataclasses import asdict
 from sqlite3 import Connection, Row
 
 import operations
+import quorum
+import tree
 from accounts import Actor, User
-from authority import backend
-from database import transaction
+from anyio import CapacityLimiter, to_thread
+from authority import backend, tenant_lock
+from database import connect, transaction
 from fastapi import HTTPException
 from fastapi.responses import JSONResponse
 
 from approval_client import Denied, Operation, proto, request_hash
 
+# During an outage, agents' calls would otherwise take all the threads that serve people.
+AGENT_THREADS = CapacityLimiter(20)
 
-def submit(
+
+async def submit(
     actor: Actor, workspace_id: str, action: str, context: dict, secret_value: str | None = None
 ) -> JSONResponse:
     operation = Operation(
@@ -27,29 +33,52 @@ def submit(
         on_behalf_of=actor.user.id,
         reason=actor.reason,
     )
-    # The permit outlasts the transaction, so that it reports after the commit.
-    with ExitStack() as permits, transaction() as db:
-        if actor.is_agent and (job := find_open_job(db, operation)):
-            return queued(job["id"], job["approval_id"])
+    if actor.is_agent:
+        return await to_thread.run_sync(ask, operation, secret_value, limiter=AGENT_THREADS)
+    return await to_thread.run_sync(run_now, operation, secret_value)
+
+
+def run_now(operation: Operation, secret_value: str | None) -> JSONResponse:
+    with transaction() as db:
         operations.check(db, operation)
-        if actor.is_agent:
-            refuse_conflict(db, operation)
+        return JSONResponse({"status": "done", "result": operations.execute(db, operation, secret_value)})
+
+
+def ask(operation: Operation, secret_value: str | None) -> JSONResponse:
+    # This connection opens no transaction, so it locks nothing while the authority answers.
+    with closing(connect()) as db:
+        if response := answer_without_authority(db, operation):
+            return response
+        with tenant_lock(operation.namespace):
+            # Another call may have stored a job while this one waited.
+            if response := answer_without_authority(db, operation):
+                return response
+            tree.catch_up(operation.namespace)
             prepared = backend.prepare_approval(operation)
             if prepared.HasField("approval"):
                 return store_job(db, operation, prepared.approval, secret_value)
             # Preparing permits nothing. Only this call uses a budget.
-            permits.enter_context(backend.require(operation))
-        result = operations.execute(db, operation, secret_value)
-    operations.update_tree(operation)
-    return JSONResponse({"status": "done", "result": result})
+            with backend.require(operation):
+                return run_now(operation, secret_value)
+
+
+def answer_without_authority(db: Connection, operation: Operation) -> JSONResponse | None:
+    """Returns the open job of this call, if there is one. Raises HTTPException if it cannot run."""
+    if job := find_open_job(db, operation):
+        return queued(job["id"], job["approval_id"], job["blocked_reason"])
+    operations.check(db, operation)
+    refuse_conflict(db, operation)
+    return None
 
 
 def store_job(db: Connection, operation: Operation, approval: proto.Approval, secret_value: str | None) -> JSONResponse:
     if approval.state == proto.APPROVAL_STATE_DENIED:
         return JSONResponse({"status": "denied", "reason": Denied(approval, 0).reason}, 403)
+    blocked_reason = quorum.blocked_reason(approval)
     db.execute(
-        """INSERT INTO jobs (id, approval_id, idempotency_key, tenant, user_id, request_hash, operation, secret_value)
-        VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO NOTHING""",
+        """INSERT INTO jobs
+        (id, approval_id, idempotency_key, tenant, user_id, request_hash, operation, secret_value, blocked_reason)
+        VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO NOTHING""",
         (
             approval.id,
             approval.id,
@@ -59,9 +88,10 @@ def store_job(db: Connection, operation: Operation, approval: proto.Approval, se
             approval.request_hash,
             json.dumps(asdict(operation)),
             secret_value,
+            blocked_reason,
         ),
     )
-    return queued(approval.id, approval.id)
+    return queued(approval.id, approval.id, blocked_reason)
 
 
 def find_open_job(db: Connection, operation: Operation) -> Row | None:
@@ -87,10 +117,16 @@ def refuse_conflict(db: Connection, operation: Operation) -> None:
         raise HTTPException(409, "another write of this secret is queued; ask again when that job has ended")
 
 
-def queued(job_id: str, approval_id: str) -> JSONResponse:
+def queued(job_id: str, approval_id: str, blocked_reason: str | None) -> JSONResponse:
     url = f"/jobs/{job_id}"
     message = f"This will run once it is approved. Do not repeat the call: read {url} for the result."
-    body = {"status": "queued", "approval_id": approval_id, "url": url, "message": message}
+    body = {
+        "status": "queued",
+        "approval_id": approval_id,
+        "url": url,
+        "message": message,
+        "blocked_reason": blocked_reason,
+    }
     return JSONResponse(body, 202, headers={"Location": url})
 
 
@@ -104,5 +140,5 @@ def read(user: User, job_id: str) -> JSONResponse:
             raise HTTPException(404, "there is no such job")
         if json.loads(job["operation"])["action"] in operations.ACTIONS_WITH_SECRET_RESULTS:
             db.execute("UPDATE jobs SET result = NULL WHERE id = ?", (job_id,))
-    body = {"status": job["state"], "result": job["result"], "error": job["error"], "finish_time": job["finish_time"]}
+    body = {"status": job["state"]} | {key: job[key] for key in ("result", "error", "blocked_reason", "finish_time")}
     return JSONResponse(body, headers={"Cache-Control": "no-store"})

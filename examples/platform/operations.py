@@ -3,7 +3,7 @@
 import secrets
 from sqlite3 import Connection
 
-from authority import backend
+import tree
 from fastapi import HTTPException
 
 from approval_client import Operation
@@ -34,6 +34,7 @@ def execute(db: Connection, operation: Operation, secret_value: str | None) -> s
     match operation.action:
         case "delete_workspace":
             db.execute("DELETE FROM workspaces WHERE tenant = ? AND id = ?", workspace)
+            tree.record_deletion(db, *workspace)
             return "deleted"
         case "deprovision_workspace":
             db.execute("UPDATE workspaces SET is_running = 0 WHERE tenant = ? AND id = ?", workspace)
@@ -46,9 +47,3 @@ def execute(db: Connection, operation: Operation, secret_value: str | None) -> s
         case "org_token_mint":
             return secrets.token_urlsafe()
     raise ValueError(f"unknown action {operation.action}")
-
-
-def update_tree(operation: Operation) -> None:
-    """Call it after the commit, because a deleted workspace takes no more requests."""
-    if operation.action == "delete_workspace":
-        backend.delete_workspace(operation.workspace_id, namespace=operation.namespace)

@@ -24,6 +24,17 @@ CREATE TABLE workspaces (
     PRIMARY KEY (tenant, id)
 );
 
+-- The changes that the authority has not confirmed yet.
+CREATE TABLE tree_changes (
+    id           INTEGER PRIMARY KEY,
+    tenant       TEXT NOT NULL,
+    workspace_id TEXT NOT NULL,
+    is_deletion  INTEGER NOT NULL DEFAULT 0,
+    parent_id    TEXT,
+    name         TEXT,
+    tag          TEXT
+);
+
 CREATE TABLE secrets (
     tenant       TEXT NOT NULL,
     workspace_id TEXT NOT NULL,
@@ -46,6 +57,7 @@ CREATE TABLE jobs (
     state           TEXT NOT NULL DEFAULT 'queued',  -- queued, done, failed or unknown
     result          TEXT,                            -- only for its user, because it can be a token
     error           TEXT,
+    blocked_reason  TEXT,                            -- why nobody can approve it
     create_time     INTEGER NOT NULL DEFAULT (strftime('%s')),
     finish_time     TEXT,
     is_reported     INTEGER NOT NULL DEFAULT 0

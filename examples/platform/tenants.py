@@ -4,13 +4,12 @@ import secrets
 from sqlite3 import Connection
 from typing import Annotated
 
+import tree
 from accounts import Owner, SignedIn, User
-from authority import backend, groups_of
+from authority import groups_of
 from database import query, transaction
 from fastapi import APIRouter, Body, HTTPException
 from pydantic import BaseModel, Field
-
-from approval_client import ROOT
 
 SAMPLE_WORKSPACES = [("team", "org", "Checkout"), ("w1", "team", "Payments"), ("w2", "org", "Analytics")]
 
@@ -40,18 +39,17 @@ def sign_up(form: SignUp) -> User:
         # Calls without a namespace go to "default".
         if tenant == "default" or not db.execute("INSERT OR IGNORE INTO tenants (id) VALUES (?)", (tenant,)).rowcount:
             raise HTTPException(409, "This name is taken.")
-        set_tag(db, tenant, "single-user")
         insert = "INSERT INTO workspaces (tenant, id, parent_id, name) VALUES (?, ?, ?, ?)"
         db.execute(insert, (tenant, "org", None, tenant))
+        set_tag(db, tenant, "single-user")
         for workspace_id, parent_id, name in SAMPLE_WORKSPACES:
             db.execute(insert, (tenant, workspace_id, parent_id, name))
-            backend.put_workspace(workspace_id, parent_id=parent_id, display_name=name, namespace=tenant)
+            tree.record_put(db, tenant, workspace_id)
         return insert_user(db, tenant, Member(name=form.name, is_owner=True))
 
 
 def set_tag(db: Connection, tenant: str, tag: str | None) -> None:
-    tags = [tag] if tag else []
-    backend.put_workspace("org", parent_id=ROOT, display_name=tenant, tags=tags, namespace=tenant)
+    tree.record_put(db, tenant, "org", tag)
     db.execute("UPDATE tenants SET tag = ? WHERE id = ?", (tag, tenant))
 
 
@@ -95,7 +93,7 @@ def add_member(owner: Owner, member: Member) -> User:
         [owners] = db.execute("SELECT count(*) FROM users WHERE tenant = ? AND is_owner", (owner.tenant,)).fetchone()
         # A change of members never relaxes the terms, so a tenant without a tag gets none.
         is_small_team = tag is not None and owners <= MAX_SMALL_TEAM_OWNERS
-        # Before the commit, so that the new member never gets a single user's terms.
+        # No job runs until the authority has this tag, so the new member never gets the old terms.
         set_tag(db, owner.tenant, "small-team" if is_small_team else None)
         return user
 

@@ -4,29 +4,37 @@ import json
 import logging
 import time
 import uuid
+from collections.abc import Callable
+from contextlib import closing
 from sqlite3 import Connection, Row
 
 import operations
+import quorum
+import tree
 from accounts import find_user
-from authority import backend
-from database import query, transaction
+from authority import backend, tenant_lock
+from database import connect, query, transaction
 from fastapi import HTTPException
 
-from approval_client import ApprovalError, Closed, Denied, InvalidOperation, Operation, Refused, proto
+from approval_client import ApprovalError, Closed, Denied, InvalidOperation, Operation, Refused, Unavailable, proto
 
 POLL_INTERVAL_SECONDS = 1
 
 # Longer than the policy's pending_ttl and approved_ttl together.
 RETRY_PERIOD_SECONDS = 48 * 3600
 
+RESULTS_BY_STATE = {"done": "succeeded", "failed": "failed", "unknown": "unknown"}
+
 log = logging.getLogger("worker")
 
 
 def run(job_id: str) -> None:
-    has_more_steps = True
-    while has_more_steps:
-        with transaction() as db:
-            job = db.execute("SELECT * FROM jobs WHERE id = ?", (job_id,)).fetchone()
+    [[tenant]] = query("SELECT tenant FROM jobs WHERE id = ?", job_id)
+    # Only the last step opens a transaction, after the authority has answered.
+    with tenant_lock(tenant), closing(connect()) as db:
+        has_more_steps = True
+        while has_more_steps:
+            [job] = query("SELECT * FROM jobs WHERE id = ?", job_id)
             if job["state"] != "queued":
                 return
             try:
@@ -40,17 +48,21 @@ def run(job_id: str) -> None:
 
 
 def step(db: Connection, job: Row) -> bool:
-    """Returns True if the job can continue once this step is committed. Raises ApprovalError if the
-    problem is not the job's, such as an outage or a wrong token.
+    """Returns True if the job has another step. Raises ApprovalError if the problem is not the
+    job's, such as an outage or a wrong token.
     """
     operation = Operation(**json.loads(job["operation"]))
     approval = find_approval(job)
+    # After reading the verdicts, so that a change of terms cancels all that were given before it.
+    tree.catch_up(job["tenant"])
     try:
         operations.check(db, operation)
         if approval is None or is_cancelled_by_restore(approval):
             ask_again(db, job, operation)
             return False
         check_approvers(approval)
+        if (blocked_reason := quorum.blocked_reason(approval)) != job["blocked_reason"]:
+            db.execute("UPDATE jobs SET blocked_reason = ? WHERE id = ?", (blocked_reason, job["id"]))
         if approval.state == proto.APPROVAL_STATE_PENDING:
             return False  # Otherwise a verdict that arrives now would count without the check.
         if not job["has_tried"]:
@@ -59,6 +71,7 @@ def step(db: Connection, job: Row) -> bool:
             return True
         # After a crash, the same key is allowed again. A `with` block would report before the commit.
         backend.require(operation, approval.id, idempotency_key=job["idempotency_key"])
+        execute(job, operation, approval)
     except HTTPException as error:
         fail(db, job, approval, error.detail)
     except Denied as denial:
@@ -70,9 +83,15 @@ def step(db: Connection, job: Row) -> bool:
             raise
         # Not the message, which can contain a stop's reason.
         fail(db, job, approval, error.reason)
-    else:
-        finish(db, job, "done", result=operations.execute(db, operation, job["secret_value"]))
     return False
+
+
+def execute(job: Row, operation: Operation, approval: proto.Approval) -> None:
+    with transaction() as db:
+        # People may have changed anything while the authority answered.
+        operations.check(db, operation)
+        check_approvers(approval)
+        finish(db, job, "done", result=operations.execute(db, operation, job["secret_value"]))
 
 
 def ask_again(db: Connection, job: Row, operation: Operation) -> None:
@@ -128,7 +147,7 @@ def fail(db: Connection, job: Row, approval: proto.Approval | None, reason: str)
 
 def finish(db: Connection, job: Row, state: str, result: str | None = None, error: str | None = None) -> None:
     db.execute(
-        """UPDATE jobs SET state = ?, result = ?, error = ?, secret_value = NULL,
+        """UPDATE jobs SET state = ?, result = ?, error = ?, secret_value = NULL, blocked_reason = NULL,
         finish_time = strftime('%Y-%m-%dT%H:%M:%SZ') WHERE id = ?""",
         (state, result, error, job["id"]),
     )
@@ -140,9 +159,8 @@ def report(job_id: str) -> None:
     if job["state"] == "queued":
         return
     tenant = job["tenant"]
-    result = "succeeded" if job["state"] == "done" else "unknown"
-    if result == "succeeded":
-        operations.update_tree(Operation(**json.loads(job["operation"])))
+    # A job that has never tried cannot know what became of a used approval.
+    result = RESULTS_BY_STATE[job["state"]] if job["has_tried"] else "unknown"
     approval = find_approval(job)
     match approval.state if approval else None:
         case proto.APPROVAL_STATE_CONSUMED:
@@ -152,14 +170,31 @@ def report(job_id: str) -> None:
     query("UPDATE jobs SET is_reported = 1 WHERE id = ?", job_id)
 
 
+def process(job_id: str) -> None:
+    run(job_id)
+    report(job_id)
+
+
+def update_tree(tenant: str) -> None:
+    with tenant_lock(tenant):
+        tree.catch_up(tenant)
+
+
+def sweep(task: Callable[[str], None], statement: str) -> None:
+    """Runs the task for each row. One that fails is retried in the next sweep."""
+    for [key] in query(statement):
+        try:
+            task(key)
+        except Unavailable as error:
+            log.warning("%s will be retried: %s", key, error)
+        except Exception:
+            log.exception("%s will be retried", key)
+
+
 def main() -> None:
     while True:
-        for [job_id] in query("SELECT id FROM jobs WHERE NOT is_reported"):
-            try:
-                run(job_id)
-                report(job_id)
-            except Exception:
-                log.exception("job %s will be retried", job_id)
+        sweep(update_tree, "SELECT DISTINCT tenant FROM tree_changes")
+        sweep(process, "SELECT id FROM jobs WHERE NOT is_reported")
         time.sleep(POLL_INTERVAL_SECONDS)
 
 

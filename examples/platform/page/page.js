@@ -7,6 +7,13 @@ const OBSTACLES = {
   ELIGIBILITY_GROUP_REQUIRED: "An owner must approve this request.",
 };
 
+const REFRESH_INTERVAL_MS = 3000;
+// Longer than the server waits for the authority.
+const REQUEST_TIMEOUT_MS = 15_000;
+
+/** Who was signed in when the page was loaded. Another tab can change the cookie. */
+const login = document.cookie.match(/(?:^|; )session=([^;]*)/)?.[1] ?? "";
+
 const $ = (selector, parent = document) => parent.querySelector(selector);
 const words = (name) =>
   name
@@ -27,21 +34,44 @@ function element(tag, className, ...children) {
   return created;
 }
 
+function errorMessage({ code, message, detail }) {
+  if (code) return `${message} (${code})`;
+  // FastAPI lists the invalid fields.
+  return Array.isArray(detail) ? detail.map(({ loc, msg }) => `${loc.at(-1)}: ${msg}`).join("\n") : detail;
+}
+
 async function api(method, path, body) {
   const response = await fetch(path, {
     method,
-    headers: { "content-type": "application/json" },
+    headers: { "content-type": "application/json", "x-page-login": login },
     body: JSON.stringify(body),
+    signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+  }).catch((cause) => {
+    throw new Error("the server does not answer", { cause });
   });
-  const result = await response.json();
-  if (!response.ok) throw new Error(result.code ? `${result.message} (${result.code})` : result.detail);
-  return result;
+  if (response.ok) return response.json();
+  const result = await response.json().catch(() => ({ detail: `the server failed with HTTP ${response.status}` }));
+  throw Object.assign(new Error(errorMessage(result)), { status: response.status });
 }
 
 async function change(method, path, body) {
   $("#error").textContent = "";
-  await api(method, path, body).finally(refresh);
+  await api(method, path, body).finally(() => {
+    drawn.clear();
+    refresh();
+  });
 }
+
+const drawn = new Map();
+
+/** Drawing the same data again would take away the focus and the selected text. */
+function hasChanged(part, data) {
+  const previous = drawn.get(part);
+  drawn.set(part, JSON.stringify(data));
+  return drawn.get(part) !== previous;
+}
+
+const blockedNotice = ({ blockedReason }) => blockedReason && `This request is blocked: ${blockedReason}.`;
 
 function card(approval, members) {
   const { id, context = {}, readerView, verdicts = [], additionalReasons = [] } = approval;
@@ -57,9 +87,10 @@ function card(approval, members) {
   if (approvers.length) $(".requester", card).append(` Approved by ${approvers.join(", ")}.`);
   $("blockquote", card).textContent = reasons.map((reason) => `The agent says: ${visible(reason)}`).join("\n");
   $("pre", card).textContent = Object.keys(context).length ? visible(JSON.stringify(context, null, 2)) : "";
-  $(".notices", card).textContent = (readerView.notices ?? [])
-    .map(({ message, quote }) => (quote ? `${message} “${visible(quote)}”` : message))
-    .join("\n");
+  const notices = (readerView.notices ?? []).map(({ message, quote }) =>
+    quote ? `${message} “${visible(quote)}”` : message,
+  );
+  $(".notices", card).textContent = [blockedNotice(approval), ...notices].filter(Boolean).join("\n");
   $(".obstacle", card).textContent =
     OBSTACLES[readerView.approve] ?? `You cannot approve: ${words(readerView.approve)}.`;
   for (const button of card.querySelectorAll("button")) {
@@ -74,23 +105,28 @@ function card(approval, members) {
   return card;
 }
 
-async function showPending(members) {
+async function listPending(path) {
   const pending = [];
   let page = { nextPageToken: "" };
   while (page.nextPageToken !== undefined) {
-    page = await api("GET", `/approvals?pending=true&page_token=${page.nextPageToken}`);
+    page = await api("GET", `${path}?pending=true&page_token=${encodeURIComponent(page.nextPageToken)}`);
     pending.push(...page.approvals);
   }
+  return pending;
+}
+
+function showCards(pending, members) {
   // New requests go to the end, so that none appears under the pointer.
-  const cards = pending.reverse().map((approval) => card(approval, members));
+  const cards = pending.toReversed().map((approval) => card(approval, members));
   for (const old of [...$("#pending").children]) if (!cards.includes(old)) old.remove();
 }
 
-function historyRow({ title, state, result, error, closeReason, cancellation, verdicts = [] }) {
+function historyRow(approval) {
+  const { title, state, result, error, closeReason, cancellation, verdicts = [] } = approval;
   const status = words(result ?? state).replace("consumed", "running");
   const denial = verdicts.find(({ decision }) => decision === "DECISION_DENY");
   const cause = words(cancellation?.cause ?? "").replace("workspace tags", "the approval settings");
-  const why = (status === "unknown" ? error : (denial?.reason ?? closeReason)) ?? cause;
+  const why = (status === "unknown" ? error : (denial?.reason ?? closeReason)) ?? blockedNotice(approval) ?? cause;
   const text = element("div", "", title, element("p", "muted", visible(why)));
   return element("li", "", text, element("span", `badge ${status}`, status));
 }
@@ -125,6 +161,8 @@ function showTenant({ user, members, workspaces, tag, is_approver }) {
   $("#single-user").checked = tag === "single-user";
   $("#single-user").disabled = !user.is_owner || members.length > 1;
   $("#terms").textContent = TERMS_BY_TAG[tag] ?? "Deletions and new tokens need two approvers besides the requester.";
+  $("#sign-up").hidden = true;
+  $("#tenant").hidden = false;
   $("#inbox").hidden = !is_approver;
   $("#history-title").textContent = is_approver ? "History" : "My requests";
 }
@@ -132,40 +170,84 @@ function showTenant({ user, members, workspaces, tag, is_approver }) {
 async function showLogins() {
   const logins = await api("GET", "/logins");
   const known = [...$("#login").options].map((option) => option.value);
-  $("#login").append(...logins.filter((login) => !known.includes(login)).map((login) => new Option(login)));
+  $("#login").append(
+    ...logins.filter((one) => !known.includes(one)).map((one) => new Option(one, one, false, one === login)),
+  );
 }
 
-function refresh() {
-  return navigator.locks.request("refresh", async () => {
-    await showLogins();
-    const tenant = await api("GET", "/tenant");
-    showTenant(tenant);
-    if (tenant.is_approver) await showPending(tenant.members);
-    const { approvals } = await api("GET", tenant.is_approver ? "/approvals?pending=false" : "/approvals/mine");
-    const withoutCard = approvals.filter(({ id }) => !document.getElementById(id));
-    $("#history").replaceChildren(...withoutCard.map(historyRow));
-    return tenant;
-  });
+function showConnection(state, problem = "") {
+  if (!hasChanged("connection", [state, problem])) return;
+  $("#connection").textContent = state;
+  $("#outage").textContent = problem;
+  document.body.classList.toggle("live", state === "Live");
 }
 
-/** Each stream starts with a message, so the page also catches up after a reconnect. */
-function followEvents() {
-  const events = new EventSource("/approvals/events");
-  events.onerror = () => ($("#connection").textContent = "Offline");
-  events.onmessage = () => {
-    $("#connection").textContent = "Live";
-    refresh();
-  };
-  events.addEventListener("end", () => {
-    events.close();
+function showFailure({ status, message }) {
+  if (status === 401 || status === 412) {
+    events?.close();
+    drawn.delete("tenant");
     $("#tenant").hidden = true;
-    $("#connection").textContent = "Your access has ended";
-  });
+    $("#sign-up").hidden = status !== 401;
+    showConnection("Signed out", status === 401 ? "Your access has ended." : message);
+  } else {
+    showConnection("Offline", `Requests may be missing or outdated, because ${message}. The page keeps trying.`);
+  }
 }
 
-function signIn(login) {
+/** Runs one task at a time. All calls that arrive meanwhile cause one more run. */
+function coalesced(task) {
+  let isRunning = false;
+  let isDue = false;
+  return async () => {
+    isDue = true;
+    if (isRunning) return;
+    isRunning = true;
+    while (isDue) {
+      isDue = false;
+      await task().catch(showFailure);
+    }
+    isRunning = false;
+  };
+}
+
+let tenant;
+let events;
+
+const refreshRequests = coalesced(async () => {
+  const { is_approver, members } = tenant;
+  const path = is_approver ? "/approvals" : "/approvals/mine";
+  const pending = await listPending(path);
+  const { approvals: history } = await api("GET", `${path}?pending=false`);
+  if ($("#tenant").hidden) return;
+  showConnection("Live");
+  if (!hasChanged("requests", [pending, history, members])) return;
+
+  // A request that was decided between the two calls is in both lists.
+  const waiting = pending.filter(({ id }) => !history.some((decided) => decided.id === id));
+  showCards(is_approver ? waiting : [], members);
+  $("#history").replaceChildren(...(is_approver ? history : [...waiting, ...history]).map(historyRow));
+});
+
+/** Members and workspaces don't need the authority, so they never wait for the requests. */
+const refresh = coalesced(async () => {
+  await showLogins();
+  tenant = await api("GET", "/tenant");
+  if (hasChanged("tenant", tenant)) showTenant(tenant);
+  if (tenant.is_approver) followEvents();
+  refreshRequests();
+});
+
+/** After an HTTP error, the browser does not reconnect by itself. */
+function followEvents() {
+  if (events && events.readyState !== EventSource.CLOSED) return;
+  events = new EventSource("/approvals/events");
+  events.onmessage = refresh;
+  events.addEventListener("end", () => events.close());
+}
+
+function signIn(newLogin) {
   // biome-ignore lint/suspicious/noDocumentCookie: Older browsers have no Cookie Store API.
-  document.cookie = `session=${login}; SameSite=Strict`;
+  document.cookie = `session=${newLogin}; SameSite=Strict`;
   location.reload();
 }
 
@@ -186,12 +268,12 @@ onSubmit($("#sign-up"), async (form) => {
   signIn(`${form.tenant}.${form.name}`);
 });
 
-await showLogins();
-$("#login").value = document.cookie.match(/(?:^|; )session=([^;]*)/)?.[1] ?? "";
-if ($("#login").value) {
-  const tenant = await refresh();
-  $("#tenant").hidden = false;
-  if (tenant.is_approver) followEvents();
+if (login) {
+  showConnection("Connecting…");
+  refresh();
+  // A stream is silent during an outage, and a member without a role has none.
+  setInterval(refresh, REFRESH_INTERVAL_MS);
 } else {
   $("#sign-up").hidden = false;
+  await showLogins();
 }

@@ -8,30 +8,11 @@ use uuid::Uuid;
 use super::Example;
 use crate::{
     database::store,
-    documents::root,
     poll::{eventually, until_some},
 };
 
 const WRITE: &str = "PUT /workspaces/w1/secrets/KEY";
 const WRITE_ANOTHER: &str = "PUT /workspaces/w1/secrets/ANOTHER_KEY";
-
-impl Example {
-    async fn approve(&self, login: &str, id: &str) {
-        let session = format!("Cookie: session={login}");
-        let page = self.call(&session, "GET /approvals?pending=true", json!({})).await;
-        let shown = page["approvals"].as_array().unwrap().iter().find(|one| one["id"] == id);
-        let verdict = json!({"decision": "approve", "request_hash": shown.unwrap()["requestHash"]});
-        let response = self.call(&session, &format!("POST /approvals/{id}"), verdict).await;
-        assert!(response.is_null(), "{response}");
-    }
-
-    /// Runs Python with the example's modules.
-    async fn script(&self, code: &str) -> String {
-        let modules = root().join("examples/platform");
-        let command = format!("cd '{}'; '{}' <<'END'\n{code}\nEND", modules.display(), self.python);
-        self.shell(&command).await.trim().to_owned()
-    }
-}
 
 #[tokio::test]
 #[ignore = "needs Python"]
@@ -80,7 +61,7 @@ async fn job_outlasts_a_bad_credential_until_its_deadline() {
     // Neither token has the requester role. Only the first one can read the approval.
     let attempts = format!(
         "import accounts, authority, worker
-lena = accounts.signed_in('acme.lena').id
+lena = accounts.user_with_login('acme.lena').id
 own_team = authority.token_for(lena)
 authority.groups_of = lambda _: ['approver/acme/another-team']
 for token in own_team, authority.token_for(lena), 'wrong':
@@ -112,7 +93,7 @@ async fn user_reads_whether_a_request_was_revoked_or_has_expired() {
     example.approve("acme.lena", &revoked).await;
     let revoke = format!(
         "import accounts, authority
-lena = authority.backend.with_token(authority.token_for(accounts.signed_in('acme.lena').id))
+lena = authority.backend.with_token(authority.token_for(accounts.user_with_login('acme.lena').id))
 lena.revoke_approval('{revoked}', reason='a mistake', namespace='acme')"
     );
     example.script(&revoke).await;
@@ -132,10 +113,9 @@ async fn verdict_of_a_removed_owner_does_not_count() {
     example.shell("kill -KILL $WORKER_PID").await;
     let id = example.ask("acme.sam", "DELETE /workspaces/w1", json!({})).await;
     example.approve("acme.omar", &id).await;
-    let omar = example.script("import accounts; print(accounts.signed_in('acme.omar').id)").await;
-    example
-        .call("Cookie: session=acme.olivia", &format!("DELETE /members/{omar}"), json!({}))
-        .await;
+    let omar =
+        example.script("import accounts; print(accounts.user_with_login('acme.omar').id)").await;
+    example.person("acme.olivia", &format!("DELETE /members/{omar}"), json!({})).await;
     example.approve("acme.olivia", &id).await;
 
     let _worker = example.worker("examples/platform/worker.py");
@@ -181,9 +161,7 @@ for job in '{lost}', '{tried_and_lost}':
     }
     for (job, name) in [(cancelled, "CANCELLED"), (lost, "LOST")] {
         let new_request = until_some("the job has asked again", async || {
-            let page = example
-                .call("Cookie: session=acme.lena", "GET /approvals?pending=true", json!({}))
-                .await;
+            let page = example.person("acme.lena", "GET /approvals?pending=true", json!({})).await;
             let mut pending = page["approvals"].as_array()?.iter();
             Some(pending.find(|one| one["context"]["name"] == name)?["id"].as_str()?.to_owned())
         })

@@ -17,6 +17,8 @@ use crate::{
 };
 
 mod jobs;
+mod outage;
+mod page;
 
 const DATABASE: &str = "-h $PLATFORM_DATA/postgres/socket -U authority -d approvals";
 
@@ -80,17 +82,58 @@ impl Example {
     }
 
     /// `route` is a method and a path.
-    async fn call(&self, credential: &str, route: &str, body: Value) -> Value {
+    async fn call(&self, credentials: &str, route: &str, body: Value) -> Value {
         let route = route.replace(" /", " http://127.0.0.1:8000/");
         let headers = format!(
-            "-H '{credential}' -H 'Content-Type: application/json' -H 'X-Reason: Replaced by the new billing service'"
+            "{credentials} -H 'Content-Type: application/json' -H 'X-Reason: Replaced by the new billing service'"
         );
         let response = self.shell(&format!("curl {headers} -d '{body}' -X {route}")).await;
         serde_json::from_str(&response).expect(&response)
     }
 
     async fn agent(&self, login: &str, route: &str, body: Value) -> Value {
-        self.call(&format!("X-Agent-Key: {login}"), route, body).await
+        self.call(&format!("-H 'X-Agent-Key: {login}'"), route, body).await
+    }
+
+    /// Calls as the user's page does.
+    async fn person(&self, login: &str, route: &str, body: Value) -> Value {
+        self.call(&format!("-b 'session={login}' -H 'X-Page-Login: {login}'"), route, body).await
+    }
+
+    /// Sam's agent asks to write this many secrets.
+    async fn queue_writes(&self, count: u32) {
+        self.shell(&format!(
+            "curl -sf --fail-early -X PUT -H 'X-Agent-Key: acme.sam' --json '{{\"value\": \"A\"}}' \
+             'http://127.0.0.1:8000/workspaces/w2/secrets/KEY_[1-{count}]'"
+        ))
+        .await;
+    }
+
+    async fn approve(&self, login: &str, id: &str) {
+        let page = self.person(login, "GET /approvals?pending=true", json!({})).await;
+        let shown = page["approvals"].as_array().unwrap().iter().find(|one| one["id"] == id);
+        let verdict = json!({"decision": "approve", "request_hash": shown.unwrap()["requestHash"]});
+        let response = self.person(login, &format!("POST /approvals/{id}"), verdict).await;
+        assert!(response.is_null(), "{response}");
+    }
+
+    /// Runs Python with the example's modules.
+    async fn script(&self, code: &str) -> String {
+        let modules = root().join("examples/platform");
+        let command = format!("cd '{}'; '{}' <<'END'\n{code}\nEND", modules.display(), self.python);
+        self.shell(&command).await.trim().to_owned()
+    }
+
+    /// Starts a web server on the data that the first one has written.
+    async fn another_web_server(&self) -> (Child, SocketAddr) {
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let mut command = self.command(&format!(
+            "cd '{}'; exec '{}' -m uvicorn app:app --log-level warning --port {}",
+            root().join("examples/platform").display(),
+            self.python,
+            address.port()
+        ));
+        (listening(&mut command, address).await, address)
     }
 
     /// Returns the id of the pending approval.
@@ -114,6 +157,7 @@ impl Example {
         browser.open(&format!("http://{}", self.address)).await;
         browser.run(&format!("await Promise.all([page.waitForEvent('load'), page.selectOption('#login', '{login}')])")).await;
         browser.see("Approval settings").await;
+        browser.run("await page.getByText(/^(Live|Offline)$/).waitFor()").await;
         browser
     }
 }
@@ -159,8 +203,7 @@ async fn tenant_signs_up_grows_and_is_erased() {
         fiona.see("You cannot approve your own agent's request").await;
         fiona.see(&format!("0 of {quorum} approved")).await;
     }
-    let tenant =
-        async || example.call("Cookie: session=initech.fiona", "GET /tenant", json!({})).await;
+    let tenant = async || example.person("initech.fiona", "GET /tenant", json!({})).await;
     let before = tenant().await;
 
     // They approve, the worker dies, and the deletion still happens once.
@@ -280,7 +323,7 @@ async fn sample_tenant_runs_each_action_or_says_why_not() {
     see_history(&mut olivia, "Mint", "succeeded").await;
     let own = example.sign_in("acme.sam").await.text().await;
     assert!(own.contains("Delete workspace w1") && !own.contains("Mint"), "{own}");
-    let minted = example.call("Cookie: session=acme.sam", "POST /tokens", scopes).await;
+    let minted = example.person("acme.sam", "POST /tokens", scopes).await;
     assert_eq!(minted["status"], "done", "people are not gated");
     let refused =
         example.agent("acme.olivia", "PUT /tenant/single-user", json!({"enabled": true})).await;
