@@ -16,6 +16,9 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
+// maxSilence is longer than the 15 s between the bookmarks of an idle stream.
+const maxSilence = 20 * time.Second
+
 // as returns a gate that calls as the user. Its token can approve, so it goes only to the
 // authority, never to a browser or an agent.
 func (s *server) as(user user) *approvals.Gate {
@@ -59,7 +62,7 @@ func (s *server) decide(c *gin.Context) {
 		RequestHash string `json:"requestHash"`
 		Reason      string `json:"reason"`
 	}
-	if c.BindJSON(&body) != nil {
+	if !readBody(c, &body) {
 		return
 	}
 	verdict := approvals.Verdict{Decision: approvals.Deny, Reason: body.Reason}
@@ -82,7 +85,14 @@ func (s *server) followEvents(c *gin.Context) {
 	subscription := s.as(user).Subscribe(&pb.WatchApprovalsRequest{Namespace: user.tenant})
 	defer subscription.Close()
 	c.Stream(func(io.Writer) bool {
-		message, err := subscription.Next(c.Request.Context())
+		// Next retries an outage for ever, so without a timeout the page would look live.
+		ctx, cancel := context.WithTimeout(c.Request.Context(), maxSilence)
+		defer cancel()
+		message, err := subscription.Next(ctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			c.SSEvent("offline", "the approval authority is unavailable")
+			return true
+		}
 		if err != nil {
 			if ended, ok := errors.AsType[*approvals.SubscriptionError](err); ok {
 				c.SSEvent("end", ended.Reason)

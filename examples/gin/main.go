@@ -53,6 +53,7 @@ func serve(address, keyDirectory string) error {
 	if err != nil {
 		return err
 	}
+	go keepTreeUpdated(context.Background(), gate, store)
 	server := &server{gate: gate, keys: keys, store: store}
 	log.Printf("listening on http://%s", address)
 	return server.routes().Run(address)

@@ -11,7 +11,6 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"example.com/approvals"
-	pb "example.com/approvals/approvalsv1"
 )
 
 // execute changes a workspace, for an agent only with an approval. If it returns false, it has
@@ -58,6 +57,16 @@ func (s *server) execute(c *gin.Context, operation approvals.Operation, change f
 	return true
 }
 
+// readBody parses the request's JSON. If it returns false, it has sent the response.
+func readBody(c *gin.Context, body any) bool {
+	// BindJSON would answer 400 without saying why.
+	err := c.ShouldBindJSON(body)
+	if err != nil {
+		c.AbortWithStatusJSON(http.StatusBadRequest, gin.H{"error": "the body is invalid: " + err.Error()})
+	}
+	return err == nil
+}
+
 func (s *server) listWorkspaces(c *gin.Context) {
 	c.JSON(http.StatusOK, s.store.list(callerOf(c).tenant))
 }
@@ -69,14 +78,10 @@ func (s *server) deleteWorkspace(c *gin.Context) {
 		return
 	}
 	operation := approvals.Operation{WorkspaceID: id, Action: "delete_workspace"}
-	if !s.execute(c, operation, func(w *workspace) { w.isDeleted = true }) {
-		return
+	// The deletion and the duty to update the tree are one change, so an outage loses neither.
+	if s.execute(c, operation, func(w *workspace) { w.isDeleted, w.isTreeOutdated = true, true }) {
+		c.JSON(http.StatusOK, gin.H{"status": "deleted"})
 	}
-	request := &pb.DeleteWorkspaceRequest{Namespace: callerOf(c).tenant, WorkspaceId: id}
-	if err := s.gate.DeleteWorkspace(context.WithoutCancel(c.Request.Context()), request); err != nil {
-		log.Print("cannot update the tree: ", err)
-	}
-	c.JSON(http.StatusOK, gin.H{"status": "deleted"})
 }
 
 func (s *server) deprovisionWorkspace(c *gin.Context) {
@@ -90,7 +95,7 @@ func (s *server) writeSecret(c *gin.Context) {
 	var body struct {
 		Value string `json:"value" binding:"required"`
 	}
-	if c.BindJSON(&body) != nil {
+	if !readBody(c, &body) {
 		return
 	}
 	id := c.Param("id")
@@ -112,7 +117,7 @@ func (s *server) mintToken(c *gin.Context) {
 	var body struct {
 		Scopes []string `json:"scopes" binding:"required"`
 	}
-	if c.BindJSON(&body) != nil {
+	if !readBody(c, &body) {
 		return
 	}
 	random := make([]byte, 32)

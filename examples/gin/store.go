@@ -23,6 +23,8 @@ type workspace struct {
 	isRunning     bool
 	secrets       map[string]string
 	scopesByToken map[string][]string
+	// isTreeOutdated is set until the authority has confirmed the deletion.
+	isTreeOutdated bool
 }
 
 type summary struct {

@@ -18,7 +18,6 @@ use super::script::{Script, run_command};
 use crate::{
     documents::{read, root},
     edit::Edit,
-    poll::eventually,
     port::free_port,
     tool::{listening, tool},
 };
@@ -51,7 +50,7 @@ impl Example {
         let mut script = Script(listening(&mut run, address).await);
         let mut output = BufReader::new(script.0.stdout.as_mut().unwrap()).lines();
         let hint = output.next_line().await.unwrap().unwrap();
-        let (_, authority) = hint.split_once("kill ").expect(&hint);
+        let (_, authority) = hint.split_once("kill -CONT ").expect(&hint);
         let authority = Pid::from_raw(authority.parse().unwrap());
         Self { address, authority, client: Client::new(), _script: script, _dir: dir }
     }
@@ -137,6 +136,12 @@ async fn readme_works_and_its_events_arrive_live() {
     }
     let mut refused = example.send("sam-session", "GET /approvals/events", json!({})).await;
     read_until(&mut refused, "ROLE_MISSING").await;
+
+    for route in [MINT, ROUTES[1], "POST /approvals/any"] {
+        let invalid = example.send("olivia-session", route, json!({})).await;
+        assert_eq!(invalid.status(), 400, "{route}");
+        assert!(invalid.text().await.unwrap().contains("the body is invalid"), "{route}");
+    }
 }
 
 #[tokio::test]
@@ -163,7 +168,7 @@ async fn each_action_runs_only_after_a_signed_in_approver_agrees() {
 
 #[tokio::test]
 #[ignore = "needs Go"]
-async fn no_action_runs_after_a_denial_or_during_an_outage() {
+async fn no_action_runs_after_a_denial_or_during_an_outage_and_the_tree_catches_up() {
     let example = Example::start().await;
     for route in ROUTES {
         example.assert_agent_gets(route, 202).await;
@@ -171,12 +176,17 @@ async fn no_action_runs_after_a_denial_or_during_an_outage() {
         example.assert_agent_gets(route, 403).await;
     }
 
-    kill(example.authority, Signal::SIGTERM).unwrap();
-    eventually("the authority has exited", async || kill(example.authority, None).is_err()).await;
+    let mut events = example.send("olivia-session", "GET /approvals/events", json!({})).await;
+    read_until(&mut events, "bookmark").await;
+    kill(example.authority, Signal::SIGSTOP).unwrap();
     // Each call retries until its deadline.
     let [mint, write, deprovision, delete] =
         ROUTES.map(|route| example.assert_agent_gets(route, 503));
     tokio::join!(mint, write, deprovision, delete);
     let by_person = example.send("sam-session", DELETE, json!({})).await;
     assert_eq!(by_person.status(), 200, "people are not gated");
+
+    read_until(&mut events, "offline").await;
+    kill(example.authority, Signal::SIGCONT).unwrap();
+    read_until(&mut events, "WORKSPACE_DELETED").await;
 }
