@@ -15,6 +15,7 @@ use crate::{
     server::ServerBuilder,
 };
 
+mod company;
 mod example;
 mod gin;
 mod reader_view;
