@@ -18,6 +18,10 @@ impl Row {
         Self { work: work.to_owned(), result }
     }
 
+    pub fn text(work: &str, result: &str) -> Self {
+        Self { work: work.to_owned(), result: result.to_owned() }
+    }
+
     pub fn value(work: &str, value: f64, unit: &str) -> Self {
         Self { work: work.to_owned(), result: format!("{} {unit}", rounded(value)) }
     }
@@ -45,7 +49,23 @@ impl Table {
 
     /// If the part is selected, measures it with each build and prints its rows.
     pub async fn add(&self, part: &str, measure: impl AsyncFn(&Path) -> Vec<Row>) {
-        if !is_selected(part) {
+        self.add_in(part, part, measure).await;
+    }
+
+    /// Like [`Self::add_in`], for a feature that the baseline lacks.
+    pub async fn add_new(&self, group: &str, part: &str, measure: impl AsyncFn(&Path) -> Vec<Row>) {
+        if !is_selected(group) && !is_selected(part) {
+            return;
+        }
+        let gap = if self.baseline.is_some() { " |" } else { "" };
+        for row in measure(Path::new(CURRENT_BINARY)).await {
+            println!("| {} |{gap} {} |", row.work, row.result);
+        }
+    }
+
+    /// Like [`Self::add`], but the name of a group selects the part too.
+    pub async fn add_in(&self, group: &str, part: &str, measure: impl AsyncFn(&Path) -> Vec<Row>) {
+        if !is_selected(group) && !is_selected(part) {
             return;
         }
         let rows = measure(Path::new(CURRENT_BINARY)).await;

@@ -1,4 +1,4 @@
-//! The size and the time of a request's page, for a browser that accepts gzip.
+//! The size and the time of a request's page and of the inbox, for a browser that accepts gzip.
 
 use std::{ops::Range, path::Path, time::Instant};
 
@@ -8,11 +8,13 @@ use futures_util::{StreamExt, stream};
 
 use crate::bench::{Bench, Caller, Deployment, contexts, inbox::Inbox, percentile, table::Row};
 
-const LOADS: usize = 9;
+const LOADS: u32 = 21;
 
 struct Page {
     kilobytes: f64,
     median_ms: f64,
+    /// Of the server and the database together.
+    cpu_ms: f64,
 }
 
 pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
@@ -20,15 +22,35 @@ pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
     let backend = bench.caller("backend").await;
     let path = ask(&backend, request(0)).await;
 
-    ask_all(&backend, 1..11).await;
-    let few = load(&inbox, &path).await;
-    ask_all(&backend, 11..1_001).await;
-    let many = load(&inbox, &path).await;
+    ask_all(&backend, 1..10, request).await;
+    let few = load(&bench, &inbox, &path).await;
+    let small_inbox = load(&bench, &inbox, "/").await;
+    ask_all(&backend, 10..1_000, request).await;
+    let many = load(&bench, &inbox, &path).await;
+    let large_inbox = load(&bench, &inbox, "/").await;
 
-    let work = "a request's page with 1,000 others pending / with 10";
+    let grouped_path = ask(&backend, grouped_request(0)).await + "?namespace=grouped";
+    ask_all(&backend, 1..1_000, grouped_request).await;
+    let grouped = load(&bench, &inbox, &grouped_path).await;
+
+    let work = "a request's page with 1,000 pending / with 10";
+    let list = "an inbox of 1,000 requests in no group / of 10";
     vec![
         Row::ratio(&format!("{work}: size"), many.kilobytes, few.kilobytes, "KB"),
         Row::ratio(&format!("{work}: server time"), many.median_ms, few.median_ms, "ms"),
+        Row::ratio(&format!("{work}: processor time (target 4)"), many.cpu_ms, few.cpu_ms, "ms"),
+        Row::ratio(
+            &format!("{work}, in one group: processor time"),
+            grouped.cpu_ms,
+            few.cpu_ms,
+            "ms",
+        ),
+        Row::ratio(
+            &format!("{list}: size (target 10)"),
+            large_inbox.kilobytes,
+            small_inbox.kilobytes,
+            "KB",
+        ),
     ]
 }
 
@@ -45,7 +67,7 @@ pub async fn measure_large_page(program: &Path) -> Vec<Row> {
         let context = Context::new(value.as_object().unwrap().clone()).unwrap();
         let call =
             RequireApprovalRequest { context: Some(object(&context).unwrap()), ..request(number) };
-        let page = load(&inbox, &ask(&backend, call).await).await;
+        let page = load(&bench, &inbox, &ask(&backend, call).await).await;
 
         let context_kilobytes = context.as_str().len() as f64 / 1e3;
         let work = format!("the page of {name}");
@@ -75,18 +97,34 @@ fn request(number: usize) -> RequireApprovalRequest {
     }
 }
 
+fn grouped_request(number: usize) -> RequireApprovalRequest {
+    RequireApprovalRequest {
+        namespace: "grouped".to_owned(),
+        on_behalf_of: "agent".to_owned(),
+        ..request(number)
+    }
+}
+
 /// Returns the path of the request's page.
 async fn ask(backend: &Caller, call: RequireApprovalRequest) -> String {
     let held = backend.0.clone().require_approval(call).await.unwrap().into_inner();
     format!("/approvals/{}", held.approval.unwrap().id)
 }
 
-async fn ask_all(backend: &Caller, numbers: Range<usize>) {
-    let calls = stream::iter(numbers).map(|number| ask(backend, request(number)));
+async fn ask_all(
+    backend: &Caller,
+    numbers: Range<usize>,
+    call: fn(usize) -> RequireApprovalRequest,
+) {
+    let calls = stream::iter(numbers).map(|number| ask(backend, call(number)));
     calls.buffer_unordered(64).count().await;
 }
 
-async fn load(inbox: &Inbox, path: &str) -> Page {
+async fn load(bench: &Bench, inbox: &Inbox, path: &str) -> Page {
+    // The first load prepares the statements.
+    inbox.text(path).await;
+
+    let cpu_before = bench.server_cpu() + bench.database_cpu();
     let mut bytes = 0;
     let mut times = Vec::new();
     for _ in 0..LOADS {
@@ -96,7 +134,10 @@ async fn load(inbox: &Inbox, path: &str) -> Page {
         bytes = response.error_for_status().unwrap().bytes().await.unwrap().len();
         times.push(start.elapsed());
     }
+    let cpu = (bench.server_cpu() + bench.database_cpu()).saturating_sub(cpu_before);
+
     Page {
+        cpu_ms: (cpu / LOADS).as_secs_f64() * 1e3,
         kilobytes: bytes as f64 / 1e3,
         median_ms: percentile(&mut times, 50).as_secs_f64() * 1e3,
     }
