@@ -36,7 +36,7 @@ GRANT SELECT,
         deny_cooldown_ms, escalate_after_ms, policy_digest, create_time,
         approvers_from, tags, condition, state, version, expire_time, escalated_to, escalate_time,
         denial_hash, series_hash, first_request_time, budget_excess, stale_time, display_digest,
-        requester_names, needs_confirmation),
+        requester_names, needs_confirmation, reviewable),
     UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time,
         consumed_by, consumed_key, cooldown_end, result, close_time, closed_by, closed_by_alias,
         close_reason, cancellation, escalated_to, escalate_time, stale_time, approver_names)

@@ -130,6 +130,7 @@ pub(crate) fn without_highlights(
         policy_digest: request.policy_digest.to_string(),
         version: status.version.cast_signed(),
         self_approval: request.self_approval,
+        reviewable: request.is_reviewable,
         title,
         close_time: closing.as_ref().map(|closing| timestamp(closing.time)),
         closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
@@ -151,6 +152,7 @@ pub(crate) fn without_highlights(
         change_requested: approval.is_change_requested(),
         previous_denial_reason: String::new(),
         previous_change_requested: false,
+        previous_denial_by_reviewer: false,
         budget_excess: request
             .excess
             .as_deref()
@@ -568,6 +570,7 @@ fn verdict(verdict: &Verdict) -> proto::Verdict {
         time: Some(timestamp(verdict.time)),
         groups: names(&verdict.groups),
         signed_with_passkey: verdict.signature.is_some(),
+        by_reviewer: verdict.by_reviewer,
     }
 }
 

@@ -88,6 +88,7 @@ fn evaluate(
                 approvers_from: [].into(),
                 self_approval: true,
                 needs_confirmation: false,
+                allows_reviewer: true,
                 ..caller.policy().base_terms(operation)
             }
         }

@@ -168,11 +168,13 @@ impl ApprovalService {
         }
 
         // An approving verdict must not be recorded if the policy has become stricter since the
-        // request. To save a read, the executor first looks at the locked approval, and answers
+        // request, and nor must a reviewer's denial.
+        //
+        // To save a read, the executor first looks at the locked approval, and answers
         // `TermsUnchecked` if that may be so. Only then do we read the request and compare.
         if last_cause == Some(RetryCause::TermsUnchecked) {
             self.check_current_terms(&caller, namespace, id).await?;
-        } else if approves {
+        } else if approves || caller.is_reviewer() {
             permissions = permissions.with_terms_check(caller.policy().clone());
         }
 
@@ -205,8 +207,9 @@ impl ApprovalService {
         approves: bool,
     ) -> Result<(), Error> {
         let read_scope = caller.calling(Rpc::GetApproval).read_scope(namespace);
-        if let Some(ReadScope { scope, requested_by }) = read_scope
+        if let Some(ReadScope { scope, requested_by, only_actions }) = read_scope
             && let Some(operation) = self.executor.recent_operation(namespace, id)
+            && only_actions.is_none_or(|actions| actions.selects(&operation.action))
         {
             let workspace = &operation.workspace_id;
             let is_own = requested_by.as_ref() == Some(&operation.requested_by);

@@ -131,6 +131,7 @@ impl ApprovalService {
                 if let Some(denial) = previous_denial {
                     approval.previous_denial_reason = denial.reason.to_string();
                     approval.previous_change_requested = denial.is_change_requested;
+                    approval.previous_denial_by_reviewer = denial.by_reviewer;
                 }
                 GateAnswer::Pending { approval, url, blocked_reason }
             }

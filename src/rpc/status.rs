@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use approval_api::{names::Namespace, proto, selector::Selector};
 use approval_core::{approval::stop::Stop, error::Error};
 use approval_engine::auth::{Caller, ReadScope, permissions::Rpc};
-use approval_policy::{Binding, Role};
+use approval_policy::Binding;
 use approval_store::{
     Store, WRITE_OUTAGE,
     approvals::listing::Selection,
@@ -52,10 +52,11 @@ impl ApprovalService {
             ..Default::default()
         };
         let read_scope = caller.calling(Rpc::WatchApprovals).read_scope(&namespace);
-        if let Some(ReadScope { scope, requested_by }) = read_scope {
+        if let Some(ReadScope { scope, requested_by, only_actions }) = read_scope {
             let workspaces = selection(&scope);
             let visible = (&workspaces, requested_by.as_ref());
             let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
+            let pending = store.with_actions(&namespace, pending, only_actions.as_ref()).await?;
             status.pending_count = pending.len().try_into().unwrap_or(i32::MAX);
             status.stops = self.stops_for(&caller, &namespace).await?;
             status.has_more_stops = status.stops.len() > MAX_STOPS;
@@ -142,7 +143,7 @@ fn role_binding(binding: &Binding) -> proto::RoleBinding {
     proto::RoleBinding {
         role: binding.role.as_str().to_owned(),
         workspace_ids: names(&binding.workspaces),
-        actions: if binding.role == Role::Approver { names(&binding.actions) } else { Vec::new() },
+        actions: if binding.role.has_actions() { names(&binding.actions) } else { Vec::new() },
     }
 }
 

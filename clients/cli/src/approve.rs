@@ -291,6 +291,7 @@ fn check_may_approve(approval: &Approval) -> Result<(), CommandFailure> {
         | Eligibility::LiftedByCaller => ErrorReason::SelfApproval,
         Eligibility::AlreadyCounted => ErrorReason::AlreadyCounted,
         Eligibility::GroupRequired => ErrorReason::GroupRequired,
+        Eligibility::NotReviewable => ErrorReason::NotReviewable,
         Eligibility::Refused => ErrorReason::RefusedByPolicy,
     };
 

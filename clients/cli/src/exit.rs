@@ -295,6 +295,7 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         | ErrorReason::TooManyStops
         | ErrorReason::WorkspaceDeleted
         | ErrorReason::GroupRequired
+        | ErrorReason::NotReviewable
         | ErrorReason::AlreadyCounted => (Exit::Refused, ""),
         ErrorReason::RefusedByPolicy => {
             (Exit::Refused, "nobody can approve it, so do not repeat it or work around it")

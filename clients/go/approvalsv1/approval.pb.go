@@ -391,6 +391,8 @@ const (
 	// It could have been requested on their behalf, because their token has no name
 	// to compare with on_behalf_of.
 	Eligibility_ELIGIBILITY_NO_COMPARABLE_NAME Eligibility = 15
+	// The caller is a reviewer, and the request is stale or not reviewable.
+	Eligibility_ELIGIBILITY_NOT_REVIEWABLE Eligibility = 16
 )
 
 // Enum value maps for Eligibility.
@@ -412,6 +414,7 @@ var (
 		13: "ELIGIBILITY_TERMS_OUTDATED",
 		14: "ELIGIBILITY_LIFTED_BY_CALLER",
 		15: "ELIGIBILITY_NO_COMPARABLE_NAME",
+		16: "ELIGIBILITY_NOT_REVIEWABLE",
 	}
 	Eligibility_value = map[string]int32{
 		"ELIGIBILITY_UNSPECIFIED":          0,
@@ -430,6 +433,7 @@ var (
 		"ELIGIBILITY_TERMS_OUTDATED":       13,
 		"ELIGIBILITY_LIFTED_BY_CALLER":     14,
 		"ELIGIBILITY_NO_COMPARABLE_NAME":   15,
+		"ELIGIBILITY_NOT_REVIEWABLE":       16,
 	}
 )
 
@@ -766,6 +770,9 @@ type Approval struct {
 	// Whether the person in on_behalf_of may approve, according to the policy at
 	// the time of the request. The person behind requested_by never may.
 	SelfApproval bool `protobuf:"varint,14,opt,name=self_approval,json=selfApproval,proto3" json:"self_approval,omitempty"`
+	// Experimental. Whether a program with the role "reviewer" may decide it, unless
+	// it is stale. Fixed when requested. People can always decide.
+	Reviewable bool `protobuf:"varint,46,opt,name=reviewable,proto3" json:"reviewable,omitempty"`
 	// The policy's CEL condition that set approvals_required and approvers_from.
 	// Empty if the action's own values apply, which are the strictest.
 	Condition string `protobuf:"bytes,15,opt,name=condition,proto3" json:"condition,omitempty"`
@@ -821,6 +828,8 @@ type Approval struct {
 	// question. Don't tell the requester just to wait: the call needs a change, or
 	// something else must be done first.
 	PreviousChangeRequested bool `protobuf:"varint,45,opt,name=previous_change_requested,json=previousChangeRequested,proto3" json:"previous_change_requested,omitempty"`
+	// A program gave that denial: see Verdict.by_reviewer.
+	PreviousDenialByReviewer bool `protobuf:"varint,47,opt,name=previous_denial_by_reviewer,json=previousDenialByReviewer,proto3" json:"previous_denial_by_reviewer,omitempty"`
 	// Its place in its series; unset if it belongs to none.
 	Series *SeriesStatus `protobuf:"bytes,36,opt,name=series,proto3" json:"series,omitempty"`
 	// Hints for showing the request to approvers.
@@ -963,6 +972,13 @@ func (x *Approval) GetApproversFrom() []string {
 func (x *Approval) GetSelfApproval() bool {
 	if x != nil {
 		return x.SelfApproval
+	}
+	return false
+}
+
+func (x *Approval) GetReviewable() bool {
+	if x != nil {
+		return x.Reviewable
 	}
 	return false
 }
@@ -1121,6 +1137,13 @@ func (x *Approval) GetPreviousChangeRequested() bool {
 	return false
 }
 
+func (x *Approval) GetPreviousDenialByReviewer() bool {
+	if x != nil {
+		return x.PreviousDenialByReviewer
+	}
+	return false
+}
+
 func (x *Approval) GetSeries() *SeriesStatus {
 	if x != nil {
 		return x.Series
@@ -1175,6 +1198,9 @@ type Verdict struct {
 	// is only for display, and not escaped. Empty if they had none, in the gate's
 	// responses, and for a caller who sees only its own requests.
 	ApproverAlias string `protobuf:"bytes,7,opt,name=approver_alias,json=approverAlias,proto3" json:"approver_alias,omitempty"`
+	// Experimental. Whether a program with the role "reviewer" gave it, and not a
+	// person. Show this wherever you show the verdict. It survives erasure.
+	ByReviewer    bool `protobuf:"varint,8,opt,name=by_reviewer,json=byReviewer,proto3" json:"by_reviewer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1256,6 +1282,13 @@ func (x *Verdict) GetApproverAlias() string {
 		return x.ApproverAlias
 	}
 	return ""
+}
+
+func (x *Verdict) GetByReviewer() bool {
+	if x != nil {
+		return x.ByReviewer
+	}
+	return false
 }
 
 // Why an approval was cancelled.
@@ -2271,7 +2304,7 @@ var File_approvals_v1_approval_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\n" +
-	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc9\x0e\n" +
+	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa8\x0f\n" +
 	"\bApproval\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -2288,7 +2321,10 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x12additional_reasons\x18\v \x03(\tR\x11additionalReasons\x12-\n" +
 	"\x12approvals_required\x18\f \x01(\x05R\x11approvalsRequired\x12%\n" +
 	"\x0eapprovers_from\x18\r \x03(\tR\rapproversFrom\x12#\n" +
-	"\rself_approval\x18\x0e \x01(\bR\fselfApproval\x12\x1c\n" +
+	"\rself_approval\x18\x0e \x01(\bR\fselfApproval\x12\x1e\n" +
+	"\n" +
+	"reviewable\x18. \x01(\bR\n" +
+	"reviewable\x12\x1c\n" +
 	"\tcondition\x18\x0f \x01(\tR\tcondition\x12#\n" +
 	"\rpolicy_digest\x18\x10 \x01(\tR\fpolicyDigest\x12?\n" +
 	"\rbudget_excess\x18\x11 \x01(\v2\x1a.approvals.v1.BudgetExcessR\fbudgetExcess\x121\n" +
@@ -2316,13 +2352,14 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"erase_time\x18! \x01(\v2\x1a.google.protobuf.TimestampR\teraseTime\x12)\n" +
 	"\x10change_requested\x18\" \x01(\bR\x0fchangeRequested\x124\n" +
 	"\x16previous_denial_reason\x18# \x01(\tR\x14previousDenialReason\x12:\n" +
-	"\x19previous_change_requested\x18- \x01(\bR\x17previousChangeRequested\x122\n" +
+	"\x19previous_change_requested\x18- \x01(\bR\x17previousChangeRequested\x12=\n" +
+	"\x1bprevious_denial_by_reviewer\x18/ \x01(\bR\x18previousDenialByReviewer\x122\n" +
 	"\x06series\x18$ \x01(\v2\x1a.approvals.v1.SeriesStatusR\x06series\x12?\n" +
 	"\rdisplay_hints\x18% \x01(\v2\x1a.approvals.v1.DisplayHintsR\fdisplayHints\x129\n" +
 	"\vreader_view\x18& \x01(\v2\x18.approvals.v1.ReaderViewR\n" +
 	"readerView\x12'\n" +
 	"\x0frequester_alias\x18' \x01(\tR\x0erequesterAlias\x12&\n" +
-	"\x0fclosed_by_alias\x18( \x01(\tR\rclosedByAlias\"\x90\x02\n" +
+	"\x0fclosed_by_alias\x18( \x01(\tR\rclosedByAlias\"\xb1\x02\n" +
 	"\aVerdict\x12\x1a\n" +
 	"\bapprover\x18\x01 \x01(\tR\bapprover\x122\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x16.approvals.v1.DecisionR\bdecision\x12\x16\n" +
@@ -2330,7 +2367,9 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
 	"\x06groups\x18\x05 \x03(\tR\x06groups\x12.\n" +
 	"\x13signed_with_passkey\x18\x06 \x01(\bR\x11signedWithPasskey\x12%\n" +
-	"\x0eapprover_alias\x18\a \x01(\tR\rapproverAlias\"{\n" +
+	"\x0eapprover_alias\x18\a \x01(\tR\rapproverAlias\x12\x1f\n" +
+	"\vby_reviewer\x18\b \x01(\bR\n" +
+	"byReviewer\"{\n" +
 	"\fCancellation\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.approvals.v1.CancellationCauseR\x05cause\x12\x17\n" +
 	"\astop_id\x18\x02 \x01(\tR\x06stopId\x12\x1b\n" +
@@ -2461,7 +2500,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x16POLICY_CHANGE_STRICTER\x10\x01\x12\x19\n" +
 	"\x15POLICY_CHANGE_REFUSED\x10\x02\x12\x19\n" +
 	"\x15POLICY_CHANGE_ALLOWED\x10\x03\x12\x1f\n" +
-	"\x1bPOLICY_CHANGE_MAYBE_ALLOWED\x10\x04*\x83\x04\n" +
+	"\x1bPOLICY_CHANGE_MAYBE_ALLOWED\x10\x04*\xa3\x04\n" +
 	"\vEligibility\x12\x1b\n" +
 	"\x17ELIGIBILITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ELIGIBILITY_ALLOWED\x10\x01\x12\x1b\n" +
@@ -2479,7 +2518,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x13ELIGIBILITY_REFUSED\x10\f\x12\x1e\n" +
 	"\x1aELIGIBILITY_TERMS_OUTDATED\x10\r\x12 \n" +
 	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e\x12\"\n" +
-	"\x1eELIGIBILITY_NO_COMPARABLE_NAME\x10\x0f*z\n" +
+	"\x1eELIGIBILITY_NO_COMPARABLE_NAME\x10\x0f\x12\x1e\n" +
+	"\x1aELIGIBILITY_NOT_REVIEWABLE\x10\x10*z\n" +
 	"\vNoticeScope\x12\x1c\n" +
 	"\x18NOTICE_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14NOTICE_SCOPE_REQUEST\x10\x01\x12\x1a\n" +

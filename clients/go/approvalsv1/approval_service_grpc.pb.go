@@ -147,6 +147,8 @@ type ApprovalServiceClient interface {
 	//   operation, so it cannot be approved.
 	// FAILED_PRECONDITION / TERMS_OUTDATED: the policy now sets stricter terms, so
 	//   the request cannot be approved.
+	// FAILED_PRECONDITION / NOT_REVIEWABLE: the caller is a reviewer, and only a
+	//   person can decide this request.
 	// ABORTED / HASH_MISMATCH: request_hash does not match this approval.
 	// ABORTED / APPROVAL_STALE: the request is stale, and last_run_id is missing
 	//   or outdated.
@@ -511,6 +513,8 @@ type ApprovalServiceServer interface {
 	//   operation, so it cannot be approved.
 	// FAILED_PRECONDITION / TERMS_OUTDATED: the policy now sets stricter terms, so
 	//   the request cannot be approved.
+	// FAILED_PRECONDITION / NOT_REVIEWABLE: the caller is a reviewer, and only a
+	//   person can decide this request.
 	// ABORTED / HASH_MISMATCH: request_hash does not match this approval.
 	// ABORTED / APPROVAL_STALE: the request is stale, and last_run_id is missing
 	//   or outdated.

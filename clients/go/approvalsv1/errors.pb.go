@@ -157,6 +157,9 @@ const (
 	// The caller has too many active stops in the namespace; metadata "limit".
 	// Resume some, or stop a larger scope.
 	ErrorReason_ERROR_REASON_TOO_MANY_STOPS ErrorReason = 53
+	// The caller is a reviewer, and only a person can decide this request. The
+	// message says why.
+	ErrorReason_ERROR_REASON_NOT_REVIEWABLE ErrorReason = 54
 )
 
 // Enum value maps for ErrorReason.
@@ -216,6 +219,7 @@ var (
 		51: "ERROR_REASON_NO_ROUTES",
 		52: "ERROR_REASON_DEADLINE_TOO_SHORT",
 		53: "ERROR_REASON_TOO_MANY_STOPS",
+		54: "ERROR_REASON_NOT_REVIEWABLE",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":             0,
@@ -272,6 +276,7 @@ var (
 		"ERROR_REASON_NO_ROUTES":               51,
 		"ERROR_REASON_DEADLINE_TOO_SHORT":      52,
 		"ERROR_REASON_TOO_MANY_STOPS":          53,
+		"ERROR_REASON_NOT_REVIEWABLE":          54,
 	}
 )
 
@@ -306,7 +311,7 @@ var File_approvals_v1_errors_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\x9d\x0e\n" +
+	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\xbe\x0e\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_FIELD_INVALID\x10\x01\x12 \n" +
@@ -362,7 +367,8 @@ const file_approvals_v1_errors_proto_rawDesc = "" +
 	"\x1fERROR_REASON_REQUEST_INCOMPLETE\x102\x12\x1a\n" +
 	"\x16ERROR_REASON_NO_ROUTES\x103\x12#\n" +
 	"\x1fERROR_REASON_DEADLINE_TOO_SHORT\x104\x12\x1f\n" +
-	"\x1bERROR_REASON_TOO_MANY_STOPS\x105B%\n" +
+	"\x1bERROR_REASON_TOO_MANY_STOPS\x105\x12\x1f\n" +
+	"\x1bERROR_REASON_NOT_REVIEWABLE\x106B%\n" +
 	"\x14approvalauthority.v1B\vErrorsProtoP\x01b\x06proto3"
 
 var (

@@ -211,11 +211,12 @@ func (x *GetStatusResponse) GetHasMoreStops() bool {
 // A role that the policy gives to the caller.
 type RoleBinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in the policy: "requester", "approver", "viewer", "stopper" or "admin".
+	// As in the policy: "requester", "approver", "viewer", "stopper", "admin" or
+	// "reviewer".
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// The workspaces, each with its descendants; "*" means all.
 	WorkspaceIds []string `protobuf:"bytes,2,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`
-	// For an approver, the actions; "*" means all. Otherwise empty.
+	// For an approver or a reviewer, the actions; "*" means all. Otherwise empty.
 	Actions       []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -25,18 +25,22 @@ pub fn of(approval: &Approval) -> Option<&str> {
 /// Quotes the approver's question, followed by `advice`. For a request that repeats a plain denial
 /// without a cooldown, it quotes only that denial. `None` if there was neither.
 pub fn sentences(approval: &Approval, advice: &str) -> Option<String> {
+    let who = author(approval.is_decided_by_reviewer() || approval.previous_denial_by_reviewer);
     match (of(approval), approval.previous_denial_reason.as_str()) {
-        (Some(question), _) => Some(asked(question, advice)),
+        (Some(question), _) => Some(asked(who, question, advice)),
         (None, "") => None,
-        (None, reason) => {
-            Some(format!("An approver denied the previous request: {}.", quote(reason)))
-        }
+        (None, reason) => Some(format!("{who} denied the previous request: {}.", quote(reason))),
     }
 }
 
-/// Quotes an approver's question, followed by `advice`.
-pub fn asked(question: &str, advice: &str) -> String {
-    format!("An approver asked for a change: {}. {advice}", quote(question))
+/// Who gave a verdict, as the start of a sentence.
+pub fn author(by_reviewer: bool) -> &'static str {
+    if by_reviewer { "A program" } else { "An approver" }
+}
+
+/// Quotes the question of an [`author`], followed by `advice`.
+pub fn asked(author: &str, question: &str, advice: &str) -> String {
+    format!("{author} asked for a change: {}. {advice}", quote(question))
 }
 
 /// An approver's words on one line, and unable to close their own quotes.

@@ -133,6 +133,11 @@ errors! {
          replaces it"
     )]
     TermsOutdated => FailedPrecondition, "TERMS_OUTDATED";
+    /// The caller is a reviewer, and the request needs a person.
+    #[error("only a person can decide this request, because {reason}")]
+    NotReviewable {
+        reason: &'static str,
+    } => FailedPrecondition, "NOT_REVIEWABLE";
     /// There is no denial to lift.
     #[error("the approval was not denied; it is {}", .0.word())]
     NotDenied(State) => FailedPrecondition, "NOT_DENIED";

@@ -29,9 +29,19 @@ pub struct ActorName {
 impl ActorName {
     /// Somebody who has acted on this approval. The requester gets no alias, because it may have
     /// chosen it. Empty if the approval was erased.
+    ///
+    /// A reviewer is `program sql-linter`, or `a program` after an erasure. No person's alias looks
+    /// like that, because an alias with a space is quoted.
     pub fn of(approval: &Approval, principal: &str, alias: &str) -> Self {
+        let is_reviewer =
+            approval.verdicts.iter().any(|one| one.by_reviewer && one.approver == principal);
         if approval.erase_time.is_some() {
-            return Self::default();
+            let principal = if is_reviewer { "a program" } else { "" };
+            return Self { principal: principal.to_owned(), alias: String::new() };
+        }
+        if is_reviewer {
+            let program = Self::new(principal, alias);
+            return Self { alias: format!("program {}", program.short_name()), ..program };
         }
         Self::new(principal, if principal == approval.requested_by { "" } else { alias })
     }

@@ -41,6 +41,7 @@ pub fn ineligible(eligibility: Eligibility) -> &'static str {
         Eligibility::LiftedByCaller => {
             "You cannot approve this for yourself yet, because you lifted someone else's denial"
         }
+        Eligibility::NotReviewable => "Only a person can decide this request",
         Eligibility::Refused => "You cannot approve, because the policy now refuses this operation",
     }
 }

@@ -37,7 +37,7 @@ columns! {
     reason approvers approver_reasons outcome result closed_by close_reason budget amount
     request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
     erased_utc stop_id cancellation approver_aliases approver_groups requester_alias
-    change_requested
+    change_requested by_reviewer
 }
 
 /// The first line of an export.
@@ -223,6 +223,10 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         change_requested: match approval.state() {
             ApprovalState::Denied => approval.change_requested.to_string(),
             _ => String::new(),
+        },
+        by_reviewer: match approval.decide_time {
+            Some(_) => approval.is_decided_by_reviewer().to_string(),
+            None => String::new(),
         },
         ..Row::default()
     })

@@ -118,6 +118,8 @@ pub struct LeafTerms<'a> {
     pub action: Cow<'a, str>,
     pub approvals_required: u32,
     pub self_approval: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reviewable: bool,
     pub approved_ttl_ms: i64,
     pub deny_cooldown_ms: i64,
     pub escalate_after_ms: Vec<i64>,
@@ -222,6 +224,9 @@ pub struct StoredVerdict<'a> {
     /// Whether a denial only asks for a change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_retry: bool,
+    /// Whether a program gave it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_reviewer: bool,
     pub reason: Cow<'a, str>,
     pub verdict_time: i64,
     /// The workspace that the approver's role names. None: the role is for all workspaces.
@@ -440,6 +445,7 @@ impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
             approver_alias: verdict.alias.as_ref().map(|alias| Alias::as_str(alias).into()),
             decision: verdict.decision,
             allow_retry: verdict.allow_retry,
+            by_reviewer: verdict.by_reviewer,
             reason: Text::as_str(&verdict.reason).into(),
             verdict_time: verdict.time.as_microsecond(),
             role_workspace: verdict.role_workspace.as_ref().map(|id| id.as_str().into()),
@@ -460,6 +466,7 @@ impl<'a> From<&'a Request> for LeafTerms<'a> {
             action: request.operation.action.as_str().into(),
             approvals_required: request.approvals_required,
             self_approval: request.self_approval,
+            reviewable: request.is_reviewable,
             approved_ttl_ms: milliseconds(request.approved_ttl),
             deny_cooldown_ms: milliseconds(request.deny_cooldown),
             escalate_after_ms: request.escalate_after.iter().copied().map(milliseconds).collect(),

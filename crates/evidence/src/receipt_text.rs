@@ -258,6 +258,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
     let LeafTerms {
         approvals_required,
         self_approval,
+        reviewable,
         approved_ttl_ms,
         deny_cooldown_ms,
         escalate_after_ms,
@@ -283,6 +284,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         first_request_time.map(|first| format!("first requested at {}", time(first))),
         Some(format!("approvers needed: {}", describe_quorum(approvals_required, approvers_from))),
         self_approval.then(|| "self-approval is allowed".to_owned()),
+        reviewable.then(|| "a program may decide it, as a reviewer".to_owned()),
         condition.as_ref().map(|condition| format!("under the case {}", Sentence(condition))),
         (!tags.is_empty())
             .then(|| format!("tags of the workspace and its ancestors: {}", tags.join(", "))),
@@ -297,6 +299,7 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
     // The others are in the sentence, and the signature has a line of its own.
     let StoredVerdict {
         allow_retry,
+        by_reviewer,
         approver_alias,
         role_workspace,
         groups,
@@ -307,11 +310,13 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
         verdict_time: _,
         signature: _,
     } = verdict;
+    let role = if *by_reviewer { "a reviewer" } else { "an approver" };
     let groups = names(groups.iter());
     let lines = [
+        by_reviewer.then(|| "decided by a program, not by a person".to_owned()),
         allow_retry.then(|| "only asked for a change".to_owned()),
         approver_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
-        role_workspace.as_ref().map(|id| format!("as an approver of {}", quoted(id))),
+        role_workspace.as_ref().map(|id| format!("as {role} of {}", quoted(id))),
         (!groups.is_empty()).then(|| format!("as a member of {groups}")),
         passkeys.first().map(|id| format!("in a session of the passkey {id}")),
     ];

@@ -223,7 +223,7 @@ impl Policy {
     fn can_use_role(&self, principal: &Principal, role: Role, backend: &Backend) -> bool {
         match role {
             Role::Requester => backend.principals.selects(principal),
-            Role::Approver | Role::Viewer | Role::Admin | Role::Stopper => {
+            Role::Approver | Role::Viewer | Role::Admin | Role::Stopper | Role::Reviewer => {
                 !self.people().is_distrusted(principal)
             }
         }

@@ -21,6 +21,9 @@ pub enum Role {
     Admin,
     /// Stops operations in an emergency, and reads. Cannot resume.
     Stopper,
+    /// A program that decides reviewable requests, and reads those of its actions. Its principal
+    /// has no other role.
+    Reviewer,
 }
 
 impl Role {
@@ -32,13 +35,22 @@ impl Role {
             Self::Viewer => "viewer",
             Self::Admin => "admin",
             Self::Stopper => "stopper",
+            Self::Reviewer => "reviewer",
+        }
+    }
+
+    /// Whether its bindings list `actions`.
+    pub fn has_actions(self) -> bool {
+        match self {
+            Self::Approver | Self::Reviewer => true,
+            Self::Requester | Self::Viewer | Self::Admin | Self::Stopper => false,
         }
     }
 
     /// Whether a distrusted principal loses this role.
     pub(crate) fn needs_trust(self) -> bool {
         match self {
-            Self::Approver | Self::Stopper => true,
+            Self::Approver | Self::Stopper | Self::Reviewer => true,
             Self::Requester | Self::Viewer | Self::Admin => false,
         }
     }
@@ -56,7 +68,7 @@ pub struct Binding {
     pub namespaces: Selector<Namespace>,
     /// The workspaces, including their descendants.
     pub workspaces: Selector<WorkspaceId>,
-    /// For approvers: the actions.
+    /// For approvers and reviewers: the actions.
     pub actions: Selector<Action>,
 }
 
@@ -127,7 +139,7 @@ impl Binding {
         let is_global = self.namespaces == Selector::All && self.workspaces == Selector::All;
         match self.role {
             Role::Viewer | Role::Admin => is_global,
-            Role::Requester | Role::Approver | Role::Stopper => false,
+            Role::Requester | Role::Approver | Role::Stopper | Role::Reviewer => false,
         }
     }
 

@@ -115,8 +115,8 @@ fn keys<T: Clone>(selector: &Selector<T>) -> Vec<Option<T>> {
 }
 
 impl Policy {
-    /// The bindings of a principal and its groups, as ascending indices of [`Policy::bindings`]. A
-    /// distrusted principal has no approver or stopper bindings.
+    /// The bindings of a principal and its groups, as ascending indices of [`Policy::bindings`]. It
+    /// leaves out the roles that the principal [cannot hold](Self::may_hold).
     pub fn bindings_of(&self, principal: &Principal, groups: &[Principal]) -> Vec<usize> {
         let BindingIndex { by_principal, by_group, .. } = &self.binding_index;
         let of_groups = groups.iter().filter_map(|group| by_group.get(group));
@@ -124,10 +124,15 @@ impl Policy {
             of_groups.chain(by_principal.get(principal)).flatten().copied().collect();
         found.sort_unstable();
         found.dedup();
-        if self.people.is_distrusted(principal) {
-            found.retain(|at| !self.bindings[*at].role.needs_trust());
-        }
+        found.retain(|at| self.may_hold(principal, self.bindings[*at].role));
         found
+    }
+
+    /// A reviewer gets no other role from its groups, and a distrusted principal has no role that
+    /// needs trust.
+    fn may_hold(&self, principal: &Principal, role: Role) -> bool {
+        (role == Role::Reviewer || !self.people.is_reviewer(principal))
+            && !(role.needs_trust() && self.people.is_distrusted(principal))
     }
 
     /// The bindings that name a group without placeholders.
@@ -169,7 +174,7 @@ impl Policy {
     pub fn captured_bindings(&self, principal: &Principal, groups: &[Principal]) -> Vec<Binding> {
         let bindings = self.binding_index.with_patterns.iter().map(|at| &self.bindings[*at]);
         bindings
-            .filter(|one| !one.role.needs_trust() || !self.people.is_distrusted(principal))
+            .filter(|one| self.may_hold(principal, one.role))
             .flat_map(|binding| groups.iter().filter_map(|group| binding.captured_by(group)))
             .collect()
     }

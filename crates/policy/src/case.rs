@@ -19,9 +19,11 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
     pub when: Condition,
-    /// For [`CaseTerms::Allow`]: the context fields that the condition need not read.
+    /// If it [is unattended](Self::is_unattended): the fields that the condition need not read.
     pub extra_fields: Vec<String>,
     pub terms: CaseTerms,
+    /// Whether a program with the role `reviewer` may decide its requests.
+    pub reviewer: bool,
     /// For [`CaseTerms::Allow`]: the total up to which operations are allowed.
     pub budget: Option<CaseBudget>,
     /// No higher than the action's severity.
@@ -89,6 +91,12 @@ pub enum CaseMatch {
 }
 
 impl Case {
+    /// Whether it can let an operation run without a person. Such a case matches only if it names
+    /// every field of the context.
+    pub fn is_unattended(&self) -> bool {
+        self.terms == CaseTerms::Allow || self.reviewer
+    }
+
     /// The context fields that the case does not mention. A case whose condition reads no field
     /// applies to every context.
     ///
@@ -99,12 +107,11 @@ impl Case {
         proxied: Option<&Proxied>,
         context: &Map<String, Value>,
     ) -> Vec<String> {
-        match self.terms {
-            CaseTerms::Allow => {}
-            CaseTerms::Approvals { .. } if proxied.is_some_and(|proxied| proxied.is_ambiguous) => {
-                return vec![REQUEST_FIELD.to_owned()];
-            }
-            CaseTerms::Approvals { .. } => return Vec::new(),
+        if self.terms != CaseTerms::Allow && proxied.is_some_and(|proxied| proxied.is_ambiguous) {
+            return vec![REQUEST_FIELD.to_owned()];
+        }
+        if !self.is_unattended() {
+            return Vec::new();
         }
 
         let reads = &self.when.reads;

@@ -103,6 +103,10 @@ impl Policy {
         let known = [&request.operation.workspace_id].into_iter().chain(&verdict.role_workspace);
         let path: Vec<WorkspaceId> = known.chain(path).cloned().collect();
 
+        if verdict.by_reviewer != self.people.is_reviewer(approver) {
+            return vec![Lapse::Role(approver.clone())];
+        }
+
         let groups = match &self.credentials {
             _ if self.people.is_slack_user(approver) => match &verdict.alias {
                 Some(address) if self.check_slack_user(approver, address).is_ok() => {
@@ -114,13 +118,14 @@ impl Policy {
             None => Some(Groups::AnyOfIssuer),
         };
         match groups {
-            Some(Groups::Known(groups)) if self.is_approver(approver, &groups, request, &path) => {
+            Some(Groups::Known(groups)) if self.may_decide(approver, &groups, request, &path) => {
                 let left = verdict.groups.iter().filter(|group| !groups.contains(group)).cloned();
                 left.map(|group| Lapse::Group { approver: approver.clone(), group }).collect()
             }
             Some(Groups::AnyOfIssuer)
-                if self.is_approver(approver, &[], request, &path)
-                    || self.has_approver_group(approver.authenticator(), request, &path) =>
+                if self.may_decide(approver, &[], request, &path)
+                    || !verdict.by_reviewer
+                        && self.has_approver_group(approver.authenticator(), request, &path) =>
             {
                 Vec::new()
             }
@@ -128,7 +133,8 @@ impl Policy {
         }
     }
 
-    fn is_approver(
+    /// Whether a binding lets a principal decide a request, as an approver or as a reviewer.
+    fn may_decide(
         &self,
         principal: &Principal,
         groups: &[Principal],
@@ -136,7 +142,7 @@ impl Policy {
         path: &[WorkspaceId],
     ) -> bool {
         let covers = |binding: &Binding| {
-            binding.role == Role::Approver
+            matches!(binding.role, Role::Approver | Role::Reviewer)
                 && binding.actions.selects(&request.operation.action)
                 && binding.applies_in(&request.namespace, path)
         };

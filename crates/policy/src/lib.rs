@@ -240,6 +240,9 @@ impl Policy {
         backends: Backends,
         link_hosts: Vec<String>,
     ) -> Self {
+        let reviewers = bindings.iter().filter(|binding| binding.role == Role::Reviewer);
+        let people =
+            people.with_reviewers(reviewers.flat_map(|one| one.principals.clone()).collect());
         Self {
             has_refusals: Self::any_refusal(&actions, &backends),
             display_digests: DisplayDigests::new(&actions, &defaults),
@@ -407,7 +410,7 @@ impl Policy {
         // with budgets that come before it, and the gate checks those budgets.
         let (charges, case) = rule.case(operation, proxied, placement);
         let terms = Terms { charges, ..self.terms(rule, operation) };
-        let Some(Case { when, terms: milder, .. }) = case else {
+        let Some(Case { when, terms: milder, reviewer, .. }) = case else {
             return Requirement::Gated(terms);
         };
 
@@ -416,6 +419,7 @@ impl Policy {
             CaseTerms::Approvals { required, from, self_approval } => Requirement::Gated(Terms {
                 approvals_required: *required,
                 self_approval: *self_approval,
+                allows_reviewer: *reviewer,
                 approvers_from: from.as_slice().into(),
                 condition: Some(when.text().clone()),
                 ..terms
@@ -454,6 +458,7 @@ impl Policy {
             placement: None,
             self_approval: rule.self_approval,
             needs_confirmation: rule.confirm.is_some(),
+            allows_reviewer: false,
             charges: Vec::new(),
             series: rule.series_hash(operation).map(|series| {
                 Arc::new(Membership { series, title: self.message_title(operation) })

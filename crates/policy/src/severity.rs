@@ -20,11 +20,11 @@ impl Policy {
     pub fn severity(&self, request: &Request) -> Severity {
         let rule = self.actions.get(&request.operation.action).unwrap_or(&self.defaults);
         // A case with a budget can have the same condition, and sets no terms.
-        let mut cases = rule.cases.iter().filter(|case| case.budget.is_none());
-        let case = request
-            .condition
-            .as_ref()
-            .and_then(|condition| cases.find(|case| case.when.text() == condition));
+        let cases = rule.cases.iter().filter(|case| {
+            case.budget.is_none() && Some(case.when.text()) == request.condition.as_ref()
+        });
+        // So can a case with a reviewer, which a request with further fields does not match.
+        let case = cases.min_by_key(|case| case.reviewer != request.is_reviewable);
         case.map_or(rule.severity, |case| case.severity)
     }
 }

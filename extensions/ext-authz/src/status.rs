@@ -126,11 +126,14 @@ fn pending(approval: &Approval, url: &str) -> String {
 }
 
 fn denied(approval: &Approval, reason: &str) -> (Status, String) {
+    let by_reviewer = approval.is_decided_by_reviewer();
     if approval.is_change_requested() {
-        return (Status::ChangeRequested, question::asked(reason, question::ADVICE));
+        let asked = question::asked(question::author(by_reviewer), reason, question::ADVICE);
+        return (Status::ChangeRequested, asked);
     }
     let reason = question::quote(reason);
-    (Status::Denied, format!("A person denied the request: {reason}. Do not send it again."))
+    let who = if by_reviewer { "A program" } else { "A person" };
+    (Status::Denied, format!("{who} denied the request: {reason}. Do not send it again."))
 }
 
 fn closed(how: &str) -> (Status, String) {

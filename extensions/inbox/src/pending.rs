@@ -92,6 +92,7 @@ mod tests {
             claimed_names: Default::default(),
             decision: Decision::Approve,
             allow_retry: false,
+            by_reviewer: false,
             reason: Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap(),
             time: approval.request.create_time,
             role_workspace: None,

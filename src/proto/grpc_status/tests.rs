@@ -33,6 +33,7 @@ examples! {
     Unauthenticated,
     RoleMissing,
     TermsOutdated,
+    NotReviewable { reason: "it is stale" },
     LiftedByCaller,
     NoComparableName,
     Stale,

@@ -6,7 +6,7 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, ApprovalView, Decision, State, lifted_denials::check_self_approval,
+        Approval, ApprovalView, Decision, State, lifted_denials::check_self_approval, review,
         transition::apply,
     },
     error::Error,
@@ -50,6 +50,8 @@ impl Reader<'_> {
             Eligibility::NotPending
         } else if !self.may_call(Rpc::Decide, approval) {
             Eligibility::NotAnApprover
+        } else if self.caller.is_reviewer() && review::check(approval).is_err() {
+            Eligibility::NotReviewable
         } else if self.must_log_in(approval) {
             Eligibility::LoginRequired
         } else {

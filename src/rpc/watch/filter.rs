@@ -44,6 +44,14 @@ impl EventFilter {
     }
 
     pub(super) fn matches(&self, logged: &LoggedEvent) -> bool {
+        if let Some(actions) = &self.read_scope.only_actions {
+            let event = logged.entry.of_approval();
+            if !event.is_some_and(|event| actions.selects(&event.approval.request.operation.action))
+            {
+                return false;
+            }
+        }
+
         if let Entry::Stop(event) = &logged.entry {
             return self.has_type(logged)
                 && self.has_subtrees()
@@ -61,9 +69,11 @@ impl EventFilter {
         self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()))
     }
 
-    /// A requester without another role has none, and gets only the events of its own calls.
+    /// A requester without another role has none, and gets only the events of its own calls. A
+    /// reviewer has none either, because it reads only approvals.
     fn has_subtrees(&self) -> bool {
         self.read_scope.scope != Scope::Subtrees(Vec::new())
+            && self.read_scope.only_actions.is_none()
     }
 
     /// Whether the subscriber can get any event about an ancestor of a watched workspace.

@@ -150,11 +150,11 @@ pub async fn start(
             Cursor { namespace, epoch: log.epoch, revision, tag }
         }
         WatchStart::Pending => {
-            let ReadScope { scope, requested_by } = &filter.read_scope;
+            let ReadScope { scope, requested_by, only_actions } = &filter.read_scope;
             let addressed = Selection::of(&filter.workspaces, include_descendants);
             let visible = (&selection(scope), requested_by.as_ref());
             let (ids, log) = store.pending(&namespace, visible, &addressed).await?;
-            pending = Some(ids);
+            pending = Some(store.with_actions(&namespace, ids, only_actions.as_ref()).await?);
             Cursor::at_end(&namespace, &log)
         }
     };

@@ -15,9 +15,10 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 27] = [
+const OTHER_REASONS: [(ErrorReason, &str); 28] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
+    (ErrorReason::NotReviewable, "guarantees::reviewers causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
     (ErrorReason::GroupRequired, "guarantees::many_verdicts causes it"),
     (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),

@@ -105,6 +105,7 @@ fn largest_approval_is_small() {
         claimed_names: Default::default(),
         decision: approval::Decision::Approve,
         allow_retry: false,
+        by_reviewer: false,
         reason: longest_reason(),
         time: Timestamp::UNIX_EPOCH,
         role_workspace: Some(WorkspaceId::parse("w".repeat(512)).unwrap()),

@@ -51,10 +51,11 @@ pub(super) fn unapprovable(approval: &Approval, blocked_reason: &str) -> String 
 
 /// An empty `reason` is left out.
 pub(super) fn denied(approval: &Approval, reason: &str) -> String {
+    let who = question::author(approval.is_decided_by_reviewer());
     let advice = if approval.change_requested && reason.is_empty() {
-        format!("An approver asked for a change. Repeat the call to read it. {NO_WORKAROUND}")
+        format!("{who} asked for a change. Repeat the call to read it. {NO_WORKAROUND}")
     } else if approval.change_requested {
-        format!("An approver asked for a change. {} {NO_WORKAROUND}", question::ADVICE)
+        format!("{who} asked for a change. {} {NO_WORKAROUND}", question::ADVICE)
     } else if display::allows_retry(approval) {
         format!(
             "Denied. You may ask again once you have addressed the approver's reason. \
@@ -64,7 +65,7 @@ pub(super) fn denied(approval: &Approval, reason: &str) -> String {
         "Denied. Do not repeat it or work around it; continue with other work, or end your turn."
             .to_owned()
     };
-    format!("{advice}\n{}{}", operation(approval), quotation(reason))
+    format!("{advice}\n{}{}", operation(approval), quotation(who, reason))
 }
 
 /// The message for a held call whose request a failover or a restore has ended. `request` names it.
@@ -96,18 +97,19 @@ pub(super) fn closed(approval: &Approval, state: &str) -> String {
 /// The approvers' comments. Empty if there are none.
 pub(super) fn comments(approval: &Approval) -> String {
     let verdicts = approval.verdicts.iter().filter(|v| v.decision() == Decision::Approve);
-    match verdicts.map(|verdict| quotation(&verdict.reason)).collect::<String>() {
+    let who = question::author(approval.is_decided_by_reviewer());
+    match verdicts.map(|verdict| quotation(who, &verdict.reason)).collect::<String>() {
         quotations if quotations.is_empty() => quotations,
         quotations => format!("This call was approved.{quotations}"),
     }
 }
 
 /// Marks every line, so that none can pass for ours or the user's.
-fn quotation(text: &str) -> String {
+fn quotation(author: &str, text: &str) -> String {
     if is_blank(text) {
         return String::new();
     }
-    format!("\nAn approver wrote:\n> {}", prose(text).replace('\n', "\n> "))
+    format!("\n{author} wrote:\n> {}", prose(text).replace('\n', "\n> "))
 }
 
 /// For a call that has consumed its approval: passes `comments` to the model. The output has no

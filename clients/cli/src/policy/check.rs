@@ -158,21 +158,23 @@ fn case_table(policy: &Policy) -> String {
         rule.cases.iter().enumerate().map(move |(index, case)| (action, index + 1, case))
     });
     for (action, number, case) in listed {
-        let approvals = match &case.terms {
-            CaseTerms::Allow if case.extra_fields.is_empty() => "(allow)".to_owned(),
-            CaseTerms::Allow => {
-                let others: Vec<String> = case.extra_fields.iter().map(name).collect();
-                format!("(allow), extra_fields: {}", others.join(" "))
-            }
+        let mut approvals = match &case.terms {
+            CaseTerms::Allow => "(allow)".to_owned(),
             CaseTerms::Approvals { required, from, self_approval } => {
                 describe_quorum(required, from)
                     + if *self_approval { "; self_approval" } else { "" }
             }
         };
-        let approvals = match &case.budget {
-            Some(budget) => format!("{approvals}, {budget}"),
-            None => approvals,
-        };
+        if case.reviewer {
+            approvals += "; reviewer";
+        }
+        if !case.extra_fields.is_empty() {
+            let others: Vec<String> = case.extra_fields.iter().map(name).collect();
+            approvals += &format!(", extra_fields: {}", others.join(" "));
+        }
+        if let Some(budget) = &case.budget {
+            approvals += &format!(", {budget}");
+        }
         cases.row([
             action.to_string(),
             number.to_string(),
@@ -374,10 +376,7 @@ fn binding_row(binding: &Binding) -> [String; 6] {
         } else {
             selector(&binding.workspaces)
         },
-        match binding.role {
-            Role::Approver => selector(&binding.actions),
-            Role::Requester | Role::Viewer | Role::Admin | Role::Stopper => EMPTY_CELL.to_owned(),
-        },
+        if binding.role.has_actions() { selector(&binding.actions) } else { EMPTY_CELL.to_owned() },
     ]
 }
 

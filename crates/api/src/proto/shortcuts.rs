@@ -34,6 +34,11 @@ impl Approval {
         denial.map_or("", |verdict| &verdict.reason)
     }
 
+    /// Whether a program approved or denied it, and not a person.
+    pub fn is_decided_by_reviewer(&self) -> bool {
+        self.verdicts.iter().any(|verdict| verdict.by_reviewer)
+    }
+
     /// The notices for the approver. Only `GetApproval` and `ListApprovals` return these.
     pub fn notices(&self) -> &[Notice] {
         self.reader_view.as_ref().map_or(&[], |view| &view.notices)

@@ -13,6 +13,7 @@ mod matching;
 pub mod people;
 pub mod period;
 pub mod quorum;
+pub mod review;
 pub mod series;
 pub mod stage;
 pub mod stop;

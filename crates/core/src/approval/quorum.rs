@@ -179,6 +179,7 @@ impl Verdict {
     /// Whether it approves, and its approver could still give it.
     pub(super) fn counts(&self, request: &Request, people: &People) -> bool {
         self.decision == Decision::Approve
+            && (request.is_reviewable || !self.by_reviewer)
             && !people.has_lost_role(&self.approver)
             && may_approve(request, &self.actor(), people).is_ok()
     }
@@ -230,6 +231,7 @@ impl Approval {
             claimed_names: approver.claimed_names.clone(),
             decision: Decision::Approve,
             allow_retry: false,
+            by_reviewer: false,
             reason: Text::empty(),
             time: self.request.create_time,
             role_workspace: None,

@@ -55,6 +55,8 @@ pub struct Terms {
     pub self_approval: bool,
     /// Whether each decision needs a fresh login or a passkey: the policy's `confirm`.
     pub needs_confirmation: bool,
+    /// Whether the case has `reviewer = true`. A request gets [`Request::is_reviewable`] only then.
+    pub allows_reviewer: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.
     pub charges: Vec<Charge>,
     /// `None`: the action has no `series_key`.
@@ -67,13 +69,14 @@ pub struct Terms {
 
 impl Terms {
     /// Whether these terms are stricter than the request's in at least one respect: a higher
-    /// quorum, more approvers from any group, no self-approval, or a confirmation. They may be
-    /// weaker in others.
+    /// quorum, more approvers from any group, no self-approval, a confirmation, or no reviewer.
+    /// They may be weaker in others.
     pub fn are_stricter_than(&self, request: &Request) -> bool {
         request.approvals_required < self.approvals_required
             || has_more_places(&self.approvers_from, &request.approvers_from)
             || request.self_approval && !self.self_approval
             || self.needs_confirmation && request.needs_confirmation == Some(false)
+            || request.is_reviewable && !self.allows_reviewer
     }
 }
 
@@ -108,6 +111,8 @@ pub struct Request {
     /// As in [`Terms::needs_confirmation`]. `None` if version 0.1.0 recorded the request, which
     /// then satisfies either setting.
     pub needs_confirmation: Option<bool>,
+    /// Whether a [reviewer](crate::approval::review) may decide it.
+    pub is_reviewable: bool,
     /// SHA-256 (hex) of the policy under which it was requested.
     pub policy_digest: Arc<str>,
     /// `None` if the action has no `series_key`.
@@ -237,6 +242,9 @@ pub struct Verdict {
     /// Whether a denial only asks for a change, and so has no cooldown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_retry: bool,
+    /// Whether a program with the role `reviewer` gave it, and not a person.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_reviewer: bool,
     pub reason: Text,
     pub time: Timestamp,
     /// Where the approver has their role: in the approval's workspace, or else in the nearest
@@ -303,6 +311,11 @@ impl Approval {
     /// Whether its denial only asked for a change.
     pub fn is_change_requested(&self) -> bool {
         self.status.verdicts.last().is_some_and(|verdict| verdict.allow_retry)
+    }
+
+    /// Whether a program approved or denied it. A reviewer's verdict always decides a request.
+    pub fn is_decided_by_reviewer(&self) -> bool {
+        self.status.verdicts.last().is_some_and(|verdict| verdict.by_reviewer)
     }
 
     /// The total length of its context, reasons, signatures and verdicts' groups, in bytes.

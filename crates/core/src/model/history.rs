@@ -55,6 +55,8 @@ pub struct Ending {
     pub result: Option<OperationResult>,
     /// Whether the earlier request is known to have another request hash.
     pub is_other_operation: bool,
+    /// Whether a program decided the earlier request.
+    pub by_reviewer: bool,
     /// `None` if a budget allowed the run, or if the reader may not see the request.
     pub request: Option<EndedRequest>,
 }

@@ -1,6 +1,9 @@
 //! The notices about earlier requests.
 
-use approval_api::proto::{self, Approval, Notice, NoticeKind, NoticeScope};
+use approval_api::{
+    proto::{self, Approval, Notice, NoticeKind, NoticeScope},
+    question::author,
+};
 use approval_core::approval::{
     OperationResult,
     history::{Ending, EndingKind, MAX_COUNT},
@@ -56,18 +59,19 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
         ("this operation", "an earlier request for this action")
     };
 
+    let who = author(ending.by_reviewer);
     match ending.kind {
         EndingKind::Denied => objection(
             NoticeKind::DeniedBefore,
             "Denied before",
-            Message::at(&format!("An approver denied {operation}"), time, "."),
+            Message::at(&format!("{who} denied {operation}"), time, "."),
         ),
         EndingKind::Lifted => note(
             NoticeKind::DenialLifted,
             "Denial lifted",
-            Message::at(&format!("An approver denied {operation}"), time, LIFTED),
+            Message::at(&format!("{who} denied {operation}"), time, LIFTED),
         ),
-        EndingKind::ChangeRequested => change_requested(operation, time),
+        EndingKind::ChangeRequested => change_requested(who, operation, time),
         EndingKind::Revoked => objection(
             NoticeKind::RevokedBefore,
             "Revoked before",
@@ -96,19 +100,19 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
         EndingKind::ActionDenied => warning(
             NoticeKind::RecentDenials,
             "Action denied recently",
-            sibling_denied(sibling, time, ".", ending.count),
+            sibling_denied(who, sibling, time, ".", ending.count),
         ),
         EndingKind::ActionLifted => note(
             NoticeKind::RecentDenials,
             "Action denied recently",
-            sibling_denied(sibling, time, LIFTED, ending.count),
+            sibling_denied(who, sibling, time, LIFTED, ending.count),
         ),
         EndingKind::ActionChangeRequested => note(
             NoticeKind::ActionChangeRequested,
             "Earlier change request",
-            Message::at(&format!("An approver asked for a change to {sibling}"), time, "."),
+            Message::at(&format!("{who} asked for a change to {sibling}"), time, "."),
         ),
-        EndingKind::SentBack => sent_back(time, ending.count),
+        EndingKind::SentBack => sent_back(ending.by_reviewer, time, ending.count),
         EndingKind::ActionRevoked => warning(
             NoticeKind::RecentRevocation,
             "Action revoked recently",
@@ -121,29 +125,36 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
 /// The notice that introduces the question with which an approver sent `earlier` back.
 pub fn question(approval: &Approval, earlier: &Approval) -> Notice {
     let time = earlier.decide_time.unwrap_or_default();
+    let by_reviewer = earlier.is_decided_by_reviewer();
     let notice = if earlier.request_hash == approval.request_hash {
-        change_requested("this operation", time)
+        change_requested(author(by_reviewer), "this operation", time)
     } else {
-        sent_back(time, 1)
+        sent_back(by_reviewer, time, 1)
     };
     Notice { approval_id: earlier.id.clone(), quote: earlier.close_reason.clone(), ..notice }
 }
 
-fn change_requested(operation: &str, time: Timestamp) -> Notice {
-    let message = Message::at(&format!("An approver asked for a change to {operation}"), time, ".");
+fn change_requested(who: &str, operation: &str, time: Timestamp) -> Notice {
+    let message = Message::at(&format!("{who} asked for a change to {operation}"), time, ".");
     objection(NoticeKind::ChangeRequested, "Change was requested", message)
 }
 
 /// It does not say that a question was answered, because only a person can judge that.
-fn sent_back(time: Timestamp, count: u32) -> Notice {
+fn sent_back(by_reviewer: bool, time: Timestamp, count: u32) -> Notice {
     let message = if count > 1 {
         let count = capped(count);
-        let event =
-            format!("Approvers sent back {count} requests from this requester here, the last");
+        let event = if by_reviewer {
+            format!(
+                "{count} requests from this requester were sent back here, the last by a program"
+            )
+        } else {
+            format!("Approvers sent back {count} requests from this requester here, the last")
+        };
         Message::at(&event, time, ". Check everything that differs from them.")
     } else {
-        let event = "An approver sent back an earlier request from this requester";
-        Message::at(event, time, ". Check everything that differs from it.")
+        let who = author(by_reviewer);
+        let event = format!("{who} sent back an earlier request from this requester");
+        Message::at(&event, time, ". Check everything that differs from it.")
     };
     let notice = warning(NoticeKind::ActionChangeRequested, "Follows a change request", message);
     Notice { scope: NoticeScope::Request.into(), ..notice }
@@ -195,12 +206,12 @@ fn variant_ran(approval: &Approval, time: Timestamp) -> Notice {
     }
 }
 
-fn sibling_denied(sibling: &str, time: Timestamp, end: &str, count: u32) -> Message {
+fn sibling_denied(who: &str, sibling: &str, time: Timestamp, end: &str, count: u32) -> Message {
     let rest = match count {
         ..=1 => end.to_owned(),
         _ => format!("{end} It is one of {} recent denials here.", capped(count)),
     };
-    Message::at(&format!("An approver denied {sibling}"), time, &rest)
+    Message::at(&format!("{who} denied {sibling}"), time, &rest)
 }
 
 fn sibling_failed(

@@ -154,7 +154,13 @@ impl Caller {
 
     /// Whether its credential is sufficient to approve.
     pub fn may_approve(&self) -> bool {
-        self.may_approve
+        // A program has no name that identifies a person.
+        self.may_approve || self.is_reviewer()
+    }
+
+    /// Whether it is a program with the role `reviewer`. It then has no other role.
+    pub fn is_reviewer(&self) -> bool {
+        self.policy.people().is_reviewer(&self.principal)
     }
 
     /// Whether it has the role of an approver anywhere.
@@ -363,6 +369,10 @@ impl Caller {
     /// The approvals of a namespace that the caller may see with this call. `None` if it may not
     /// make the call.
     pub fn read_scope(&self, namespace: &Namespace) -> Option<ReadScope> {
+        if self.is_reviewer() {
+            return self.reviewer_scope(namespace);
+        }
+
         let scope = self.scope(namespace);
         let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
         let sees_own =
@@ -371,6 +381,19 @@ impl Caller {
         (scope.is_some() || sees_own).then(|| ReadScope {
             scope: scope.unwrap_or_else(|| Scope::Subtrees(Vec::new())),
             requested_by,
+            only_actions: None,
+        })
+    }
+
+    /// The policy guarantees that all bindings of a reviewer have the same actions.
+    fn reviewer_scope(&self, namespace: &Namespace) -> Option<ReadScope> {
+        if !self.accepted_grants.contains(&(Role::Reviewer, GrantedFor::Actions)) {
+            return None;
+        }
+        Some(ReadScope {
+            scope: self.scope_by(&[(Role::Reviewer, GrantedFor::Workspaces)], namespace, None)?,
+            requested_by: None,
+            only_actions: Some(self.bindings().next()?.actions.clone()),
         })
     }
 

@@ -2,7 +2,7 @@
 //! denied to everyone. The table also gives each method its [`RpcKind`].
 
 use approval_core::error::Error;
-use approval_policy::Role::{self, Admin, Approver, Requester, Stopper, Viewer};
+use approval_policy::Role::{self, Admin, Approver, Requester, Reviewer, Stopper, Viewer};
 
 use self::GrantedFor::{Actions, AllActions, Own, RoleOnly, Workspaces};
 
@@ -80,7 +80,7 @@ rpcs! {
     "approvals.v1.ApprovalService" {
         RequireApproval: Write, &[(Requester, Workspaces)],
         PrepareApproval: Write, &[(Requester, Workspaces)],
-        Decide: Urgent, &[(Approver, Actions)],
+        Decide: Urgent, &[(Approver, Actions), (Reviewer, Actions)],
         WatchApprovals: Stream, READERS_AND_REQUESTER,
         GetApproval: Read, READERS_AND_REQUESTER,
         ListApprovals: Read, READERS,
@@ -128,6 +128,7 @@ pub const READERS_AND_REQUESTER: &[Grant] = &[
     (Stopper, Workspaces),
     (Approver, Workspaces),
     (Admin, Workspaces),
+    (Reviewer, Actions),
 ];
 
 /// Any role.
@@ -137,6 +138,7 @@ pub const ANYBODY: &[Grant] = &[
     (Stopper, RoleOnly),
     (Approver, RoleOnly),
     (Admin, RoleOnly),
+    (Reviewer, RoleOnly),
 ];
 
 /// The roles that may call a path from the network. Empty for an unknown path.
@@ -148,7 +150,7 @@ pub fn grants_for(path: &str) -> &'static [Grant] {
 /// the calls of approvers, which include `Stop`.
 pub fn refusal(grants: &[Grant]) -> Error {
     match grants {
-        [(Approver, Actions)] | [(Approver, AllActions), (Stopper, Workspaces)] => {
+        [(Approver, Actions), ..] | [(Approver, AllActions), (Stopper, Workspaces)] => {
             Error::NotAnApprover
         }
         _ => Error::RoleMissing,

@@ -1,6 +1,9 @@
 //! The part of a namespace that a caller has permissions for.
 
-use approval_api::names::{Principal, WorkspaceId};
+use approval_api::{
+    names::{Action, Principal, WorkspaceId},
+    selector::Selector,
+};
 
 /// The approvals of a namespace that a caller may see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +12,9 @@ pub struct ReadScope {
     pub scope: Scope,
     /// All approvals that this principal has requested.
     pub requested_by: Option<Principal>,
+    /// Set for a reviewer. It sees only the approvals of these actions in `scope`, and no stops,
+    /// workspaces or budget uses.
+    pub only_actions: Option<Selector<Action>>,
 }
 
 /// The workspaces of a namespace in which a caller may make a call.

@@ -203,8 +203,8 @@ fn check_confirmation(
 }
 
 /// Whether the job approves a pending request that was made under an older policy, and the current
-/// policy may refuse the request or set stricter terms. Only approving verdicts have a
-/// `terms_check`.
+/// policy may refuse the request or set stricter terms. Only approving verdicts and those of
+/// reviewers have a `terms_check`.
 fn may_be_outdated(job: &Job, key: &ApprovalKey, snapshot: &Snapshot) -> bool {
     let Some(policy) = &job.permissions.terms_check else { return false };
     snapshot.whole(key).is_ok_and(|approval| {

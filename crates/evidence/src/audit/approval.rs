@@ -91,12 +91,14 @@ pub(super) fn difference(
 }
 
 /// Whether enough principals besides the requester have approved, in total and from each required
-/// group. The first event has the request, unless retention has deleted it.
+/// group. A program counts only for a reviewable request. The first event has the request, unless
+/// retention has deleted it.
 pub(super) fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bool {
     let Some(first) = events.first() else { return true };
     let Some(terms) = &first.leaf.request else { return true };
     let mut counted: Vec<_> =
         approved.verdicts.iter().filter(|verdict| verdict.decision == Decision::Approve).collect();
+    counted.retain(|verdict| terms.reviewable || !verdict.by_reviewer);
     // Erasure removes the names and the groups.
     if !approved.is_erased() {
         let requester = first.private.request.as_ref().map(|request| &request.requested_by);

@@ -1,11 +1,12 @@
 //! Reads `[[bindings]]`.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use approval_api::{
     names::{Action, Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
+use approval_core::approval::people::People;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -24,7 +25,11 @@ pub(super) struct BindingTable {
     actions: Option<Selector<Action>>,
 }
 
-pub(super) fn read(tables: Vec<Spanned<BindingTable>>, errors: &mut FileErrors) -> Vec<Binding> {
+pub(super) fn read(
+    tables: Vec<Spanned<BindingTable>>,
+    people: &People,
+    errors: &mut FileErrors,
+) -> Vec<Binding> {
     let spans: Vec<Range<usize>> = tables.iter().map(Spanned::span).collect();
     let mut bindings = Vec::new();
     for (table, span) in tables.into_iter().zip(&spans) {
@@ -41,7 +46,41 @@ pub(super) fn read(tables: Vec<Spanned<BindingTable>>, errors: &mut FileErrors) 
             errors.add(span, why);
         }
     }
+    check_reviewers(&bindings, &spans, people, errors);
     bindings
+}
+
+/// Refuses a reviewer that the policy also treats as a person, or that has another role. A stream
+/// filters by one list of actions, so all bindings of a reviewer must have the same list.
+fn check_reviewers(
+    bindings: &[Binding],
+    spans: &[Range<usize>],
+    people: &People,
+    errors: &mut FileErrors,
+) {
+    let mut actions_by_reviewer = BTreeMap::new();
+    for binding in bindings.iter().filter(|binding| binding.role == Role::Reviewer) {
+        for principal in &binding.principals {
+            actions_by_reviewer.entry(principal).or_insert(&binding.actions);
+        }
+    }
+
+    for (binding, span) in bindings.iter().zip(spans) {
+        for principal in &binding.principals {
+            let Some(actions) = actions_by_reviewer.get(principal) else { continue };
+            let problem = if binding.role != Role::Reviewer {
+                format!("cannot also have the role {}", binding.role.as_str())
+            } else if people.entry_of(principal).is_some() {
+                "cannot also be listed in [[people]]".to_owned()
+            } else if binding.actions != **actions {
+                "needs the same actions in all its bindings".to_owned()
+            } else {
+                continue;
+            };
+            let remedy = "give each program its own principal";
+            errors.add(span, format!("{principal} is a reviewer, so it {problem}; {remedy}"));
+        }
+    }
 }
 
 fn binding(table: BindingTable, refuse: &mut dyn FnMut(&str)) -> Binding {
@@ -51,10 +90,14 @@ fn binding(table: BindingTable, refuse: &mut dyn FnMut(&str)) -> Binding {
     }
     match (role, &actions) {
         (Role::Approver, None) => refuse("an approver binding needs actions; use [\"*\"] for all"),
-        (Role::Requester | Role::Viewer | Role::Admin | Role::Stopper, Some(_)) => {
-            refuse("only an approver binding can have actions");
+        (Role::Reviewer, None) => refuse("a reviewer binding needs actions; use [\"*\"] for all"),
+        (_, Some(_)) if !role.has_actions() => {
+            refuse("only an approver binding or a reviewer binding can have actions");
         }
         _ => {}
+    }
+    if role == Role::Reviewer && !groups.is_empty() {
+        refuse("a reviewer binding cannot have groups; name each program in principals");
     }
 
     let mut binding = Binding {

@@ -21,6 +21,8 @@ pub(super) struct CaseTable {
     #[serde(default)]
     allow: bool,
     #[serde(default)]
+    reviewer: bool,
+    #[serde(default)]
     extra_fields: Vec<String>,
     approvals_required: Option<u32>,
     approvers_from: Option<Vec<Principal>>,
@@ -35,21 +37,28 @@ pub(super) struct ActionTerms<'a> {
     pub(super) approvers_from: &'a [Principal],
     pub(super) severity: Severity,
     pub(super) self_approval: bool,
+    pub(super) needs_confirmation: bool,
 }
 
 impl CaseTable {
+    /// The key with which the case lets an operation run without a person, if it does.
+    fn unattended_key(&self) -> Option<&'static str> {
+        if self.allow { Some("allow") } else { self.reviewer.then_some("reviewer") }
+    }
+
     /// Fills in the unset terms, and checks that none is stricter than the action's.
     fn terms(&self, action: &ActionTerms<'_>, errors: &mut FileErrors) -> (CaseTerms, Severity) {
         let span = self.when.span();
         let sets_terms = self.approvals_required.is_some()
             || self.approvers_from.is_some()
             || self.self_approval.is_some()
-            || self.severity.is_some();
+            || self.severity.is_some()
+            || self.reviewer;
         if self.allow == sets_terms {
             errors.add(
                 &span,
                 "a case sets either allow = true, or approvals_required, approvers_from, \
-                 self_approval or severity",
+                 self_approval, severity or reviewer",
             );
         }
 
@@ -78,6 +87,18 @@ impl CaseTable {
             check_groups(&from, required, &span, errors);
         }
 
+        let is_routine = required == 1
+            && from.is_empty()
+            && severity == Severity::Normal
+            && !action.needs_confirmation;
+        if self.reviewer && !is_routine {
+            errors.add(
+                &span,
+                "a case with reviewer needs approvals_required = 1, approvers_from = [] and \
+                 severity = \"normal\", and its action must not have confirm",
+            );
+        }
+
         let terms = if self.allow {
             CaseTerms::Allow
         } else {
@@ -96,7 +117,7 @@ pub(super) fn cases(
 ) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for table in tables {
-        let CaseTable { when, allow, extra_fields, budget, .. } = table;
+        let CaseTable { when, allow, reviewer, extra_fields, budget, .. } = table;
         let span = when.span();
         let (terms, severity) = table.terms(action, errors);
 
@@ -116,28 +137,42 @@ pub(super) fn cases(
         // A sum limits nothing if the context can contain a second amount.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
 
-        if *allow && (when.reads_placement || cases.iter().any(|case| case.when.reads_placement)) {
-            let message = "a case with allow must not read path or tags, or follow a case that \
-                 does, because an admin can move a workspace or change its tags";
+        if let Some(key) = table.unattended_key()
+            && (when.reads_placement || cases.iter().any(|case| case.when.reads_placement))
+        {
+            let message = format!(
+                "a case with {key} must not read path or tags, or follow a case that does, because \
+                 an admin can move a workspace or change its tags"
+            );
             errors.add(&span, message);
         }
-        if !extra_fields.is_empty() && (!*allow || when.reads.is_empty()) {
-            let message = "extra_fields requires allow = true and a condition that reads the context: other \
-                 cases already match regardless of extra fields";
+        if !extra_fields.is_empty() && (table.unattended_key().is_none() || when.reads.is_empty()) {
+            let message = "extra_fields requires allow = true or reviewer = true, and a condition \
+                 that reads the context: other cases already match regardless of extra fields";
             errors.add(&span, message);
         }
 
-        cases.push(Case { when, extra_fields: extra_fields.clone(), terms, budget, severity });
+        cases.push(Case {
+            when,
+            extra_fields: extra_fields.clone(),
+            terms,
+            reviewer: *reviewer,
+            budget,
+            severity,
+        });
     }
     cases
 }
 
-/// Reports the cases that allow operations. Used for an action whose refusal reads the path or the
+/// Reports the cases that need no person. Used for an action whose refusal reads the path or the
 /// tags.
 pub(super) fn check_none_allows(tables: &[CaseTable], errors: &mut FileErrors) {
-    for table in tables.iter().filter(|table| table.allow) {
-        let message = "a case with allow must not follow a refusal that reads path or tags, \
-             because an admin can move a workspace or change its tags";
+    for table in tables {
+        let Some(key) = table.unattended_key() else { continue };
+        let message = format!(
+            "a case with {key} must not follow a refusal that reads path or tags, because an admin \
+             can move a workspace or change its tags"
+        );
         errors.add(&table.when.span(), message);
     }
 }

@@ -134,7 +134,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let mut errors = FileErrors::of(text);
 
     let people = People::new(listed(file.people, &mut errors), file.distrusted);
-    let bindings = bindings::read(file.bindings, &mut errors);
+    let bindings = bindings::read(file.bindings, &people, &mut errors);
     let approvers_are_known = errors.is_empty();
     let tables = file.actions.iter().flat_map(|actions| actions.values()).chain([&file.defaults]);
     let required_groups: Vec<_> =
@@ -352,11 +352,13 @@ impl RuleTable {
 
         let severity = self.severity.unwrap_or(base.severity);
         let self_approval = self.self_approval.unwrap_or(base.self_approval);
+        let confirm = self.confirm.or(base.confirm);
         let action_terms = cases::ActionTerms {
             approvals_required,
             approvers_from: &approvers_from,
             severity,
             self_approval,
+            needs_confirmation: confirm.is_some(),
         };
         let cases = cases::cases(&self.cases, &self.fields, &action_terms, errors);
 
@@ -366,8 +368,8 @@ impl RuleTable {
             .filter_map(|table| table.compile(&self.fields, &base.shell_rules, errors));
         let refusals: Vec<_> = refusals.collect();
         if refusals.iter().any(|refusal| refusal.when.reads_placement) {
-            // No case may have `allow = true`, because an admin could evade the refusal by moving
-            // the workspace or changing its tags.
+            // No case may have `allow` or `reviewer`, because an admin could evade the refusal by
+            // moving the workspace or changing its tags.
             cases::check_none_allows(&self.cases, errors);
         }
 
@@ -418,7 +420,7 @@ impl RuleTable {
             require_reason: self.require_reason.unwrap_or(base.require_reason),
             require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
             self_approval,
-            confirm: self.confirm.or(base.confirm),
+            confirm,
             diff: self.diff.as_ref().and_then(|paths| presentation::diff(paths, errors)),
             highlight: match &self.highlight {
                 Some(texts) => presentation::highlight(texts, errors),

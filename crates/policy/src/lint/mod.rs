@@ -119,7 +119,7 @@ impl<'a> Linter<'a> {
         let (trial, first) = matching.next().map(|(trial, matching)| (trial, matching[0]))?;
         // An earlier `allow` case does not match operations with additional fields.
         let is_for_others = !self.rule.cases[first].when.reads.is_empty()
-            && self.rule.cases[first].terms == CaseTerms::Allow
+            && self.rule.cases[first].is_unattended()
             && self
                 .trials
                 .iter()
@@ -168,7 +168,7 @@ impl<'a> Linter<'a> {
 
     /// `startsWith('/tmp/')` allows `/tmp/../etc`, and `!contains('prod')` allows `PROD`.
     fn loose_string_tests(&self, index: usize, case: &Case) -> Vec<String> {
-        if case.terms != CaseTerms::Allow {
+        if !case.is_unattended() {
             return Vec::new();
         }
 
@@ -258,7 +258,7 @@ fn unread_by_hook(rule: &Rule, case: &Case) -> Option<String> {
     let is_shell = rule.fields.get("command") == Some(&FieldType::Shell);
     let unread: Vec<&str> =
         [DIRECTORY_FIELD, TOOL_FIELD].into_iter().filter(|name| is_unread(case, name)).collect();
-    let applies = is_shell && case.terms == CaseTerms::Allow && case.when.reads.contains("command");
+    let applies = is_shell && case.is_unattended() && case.when.reads.contains("command");
     (applies && !unread.is_empty()).then(|| {
         format!(
             "the case allows no command from `approvalctl hook`, which also sends {}. Declare \
@@ -271,7 +271,7 @@ fn unread_by_hook(rule: &Rule, case: &Case) -> Option<String> {
 /// An `allow` case that ignores a field that every request has.
 fn unread(rule: &Rule, case: &Case) -> Option<String> {
     let reads = &case.when.reads;
-    if case.terms != CaseTerms::Allow || reads.is_empty() {
+    if !case.is_unattended() || reads.is_empty() {
         return None;
     }
 

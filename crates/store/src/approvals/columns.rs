@@ -71,6 +71,7 @@ static COLUMNS: &[Column] = &[
     ),
     request("self_approval", "boolean", each!(|a| a.request.self_approval)),
     request("needs_confirmation", "boolean", each!(|a| a.request.needs_confirmation)),
+    request("reviewable", "boolean", each!(|a| a.request.is_reviewable)),
     request("policy_digest", "text", each!(|a| &*a.request.policy_digest)),
     request("create_time", "timestamptz", each!(|a| a.request.create_time)).in_partial(),
     request("approvers_from", "jsonb", each!(|a| Json(&*a.request.approvers_from))),
@@ -463,7 +464,7 @@ mod tests {
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
             approvers_from condition state version verdicts cooldown_end result escalated_to \
-            cancellation display_digest tags needs_confirmation";
+            cancellation display_digest tags needs_confirmation reviewable";
         for column in super::COLUMNS.iter().map(|column| column.name) {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);

@@ -38,6 +38,7 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
             .collect(),
         self_approval: columns.get("self_approval")?,
         needs_confirmation: columns.get("needs_confirmation")?,
+        is_reviewable: columns.get("reviewable")?,
         policy_digest: columns.get::<&str>("policy_digest")?.into(),
         create_time: columns.get("create_time")?,
         approvers_from: columns.get::<Json<Vec<Principal>>>("approvers_from")?.0.into(),

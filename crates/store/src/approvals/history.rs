@@ -28,6 +28,8 @@ use crate::{
 ///   was approved after it. A failure counts from its report, because no earlier approver can have
 ///   known of it. No index has the result, because reports would no longer be HOT updates, so a
 ///   failure is looked for among the last [`MAX_COUNT`] runs.
+/// - A reviewer's approval ends neither, because no person has read the warning. A person's
+///   approval is looked for among the last [`MAX_COUNT`] runs.
 /// - A variant's run is also looked for among the last [`MAX_COUNT`]. Only runs of the exact
 ///   operation can hide it, and those have their own ending.
 /// - The action's denials and revocations skip the variants that `refusal` names, and the exact
@@ -42,6 +44,7 @@ use crate::{
 const HISTORY: &str = "\
 SELECT /* history() */ q.ordinal, e.kind, e.time, e.count::integer, e.id, a.workspace_id, a.result,
     coalesce(a.request_hash <> q.request_hash AND a.erase_time IS NULL, false) AS is_other,
+    coalesce(a.by_reviewer, false) AS by_reviewer,
     CASE WHEN length(a.quote) > $8::bigint THEN left(a.quote, $8::integer - 1) || '…'
         ELSE coalesce(a.quote, '') END AS quote
 FROM unnest($2::bytea[], $3::bytea[], $4::text[], $5::text[], $6::timestamptz[],
@@ -64,13 +67,24 @@ CROSS JOIN LATERAL (
         )
         ORDER BY time DESC LIMIT 1
     ), approved_run AS (
-        SELECT a.decide_time FROM approval_authority.approvals AS a
-        WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
+        SELECT a.decide_time FROM (
+            SELECT a.decide_time, a.consume_time, a.reviewable, a.verdicts
+            FROM approval_authority.approvals AS a
+            WHERE a.request_hash = q.request_hash AND a.namespace = $1
+                AND a.consume_time IS NOT NULL
+            ORDER BY a.consume_time DESC LIMIT $7
+        ) AS a
+        WHERE NOT a.reviewable OR a.verdicts -> -1 -> 'by_reviewer' IS NULL
         ORDER BY a.consume_time DESC LIMIT 1
     ), action_run AS (
-        SELECT a.decide_time FROM approval_authority.approvals AS a
-        WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
-            AND a.consumed_by IS NOT NULL
+        SELECT a.decide_time FROM (
+            SELECT a.decide_time, a.consume_time, a.reviewable, a.verdicts
+            FROM approval_authority.approvals AS a
+            WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
+                AND a.consumed_by IS NOT NULL
+            ORDER BY a.consume_time DESC LIMIT $7
+        ) AS a
+        WHERE NOT a.reviewable OR a.verdicts -> -1 -> 'by_reviewer' IS NULL
         ORDER BY a.consume_time DESC LIMIT 1
     ), denial_kind (kind) AS (
         VALUES ('DENIED'), ('LIFTED'), ('CHANGE_REQUESTED')
@@ -245,7 +259,8 @@ CROSS JOIN LATERAL (
     )
 ) AS e
 LEFT JOIN LATERAL (
-    SELECT a.workspace_id, a.request_hash, a.result, a.erase_time, CASE a.state
+    SELECT a.workspace_id, a.request_hash, a.result, a.erase_time,
+        a.verdicts -> -1 -> 'by_reviewer' = 'true' AS by_reviewer, CASE a.state
         WHEN 'DENIED' THEN a.verdicts -> -1 ->> 'reason'
         WHEN 'REVOKED' THEN a.close_reason
     END AS quote
@@ -363,6 +378,7 @@ fn ending(row: &Row) -> Result<Ending, StoreError> {
         count: columns.count("count")?,
         result: columns.parse_optional("result", str::parse)?,
         is_other_operation: columns.get("is_other")?,
+        by_reviewer: columns.get("by_reviewer")?,
         request,
     })
 }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use approval_api::{
-    names::{Namespace, Principal, WorkspaceId},
+    names::{Action, Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
 use approval_core::{approval::ApprovalView, error::Error};
@@ -165,6 +165,13 @@ WITH /* namespaces_with_pending() */ RECURSIVE found (namespace) AS (
 )
 SELECT f.namespace FROM found AS f WHERE f.namespace <> '*' LIMIT $1";
 
+const WITH_ACTIONS: &str = "\
+SELECT /* with_actions() */ q.id FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
+WHERE (
+    SELECT a.action FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id
+) = ANY ($3::text[])
+ORDER BY q.ordinal";
+
 impl Store {
     /// The first `limit` of some namespaces in which something is pending.
     pub async fn namespaces_with_pending(
@@ -200,6 +207,20 @@ impl Store {
 
         tx.end_and_confirm().await?;
         Ok((ids, log))
+    }
+
+    /// Those of `ids` whose action is selected, in the same order. `None` selects all.
+    pub async fn with_actions(
+        &self,
+        namespace: &Namespace,
+        ids: Vec<Uuid>,
+        actions: Option<&Selector<Action>>,
+    ) -> Result<Vec<Uuid>, StoreError> {
+        let Some(Selector::Some(actions)) = actions else { return Ok(ids) };
+        let actions = column(actions, |action| action.as_str());
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(WITH_ACTIONS, &[&namespace.as_str(), &ids, &actions]).await?;
+        rows.iter().map(|row| Columns::of(row).get("id")).collect()
     }
 
     /// The first of some approvals as they were at a revision of their log, in the order of `ids`.

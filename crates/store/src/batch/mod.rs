@@ -40,6 +40,7 @@ mod jobs;
 pub(super) mod lookup;
 mod reads;
 pub(super) mod related;
+mod review;
 pub(super) mod series;
 
 /// How long a shared batch, which can have jobs of several namespaces, waits in total for the locks

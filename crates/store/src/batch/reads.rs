@@ -16,7 +16,7 @@ use super::{
     budgets, counts,
     jobs::{Calls, Inputs, JobId, inputs_of},
     lookup::{self, CallInputs},
-    related,
+    related, review,
     series::{self, KnownSeries},
 };
 use crate::{
@@ -140,13 +140,14 @@ impl BatchReads {
 }
 
 /// Every statement that this module can send.
-pub(super) fn statements() -> [&'static str; 15] {
+pub(super) fn statements() -> [&'static str; 16] {
     [
         &locks::LOCK,
         &related::LOCK,
         &lookup::LOCKING_LOOKUP,
         &lookup::LOOKUP,
         counts::REQUEST_COUNTS,
+        review::HISTORIES,
         workspaces::PATHS,
         workspaces::PATHS_OF_APPROVALS,
         series::READ,
@@ -308,12 +309,13 @@ impl FirstReads {
 
 /// Like [`lookup::look_up_and_lock`], with the inputs that only a batch needs.
 async fn inputs_of_calls(tx: &Lease, calls: &Calls<'_>) -> Result<CallInputs, StoreError> {
-    let (looked_up, variants, counts, placements) = tokio::join!(
+    let (looked_up, variants, counts, placements, histories) = tokio::join!(
         biased;
         lookup::look_up_and_lock(tx, calls),
         lookup::path_variants(tx, calls),
         counts::request_counts(tx, calls),
         placements_of_calls(tx, calls),
+        review::histories(tx, calls),
     );
     let CallInputs { mut inputs, blocked } = looked_up?;
     for (job, variant) in variants? {
@@ -329,6 +331,9 @@ async fn inputs_of_calls(tx: &Lease, calls: &Calls<'_>) -> Result<CallInputs, St
     }
     for (job, placement) in placements? {
         inputs_of(&mut inputs, job)?.placement = placement;
+    }
+    for (job, history) in histories? {
+        inputs_of(&mut inputs, job)?.review_history = Some(history);
     }
     Ok(CallInputs { inputs, blocked })
 }

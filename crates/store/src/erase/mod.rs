@@ -63,7 +63,8 @@ macro_rules! erased_verdicts {
             "(
         SELECT coalesce(jsonb_agg(jsonb_strip_nulls(jsonb_build_object(
             'approver', 'erased:' || v.place, 'decision', v.verdict -> 'decision', 'reason', '',
-            'time', v.verdict -> 'time', 'allow_retry', v.verdict -> 'allow_retry'
+            'time', v.verdict -> 'time', 'allow_retry', v.verdict -> 'allow_retry',
+            'by_reviewer', v.verdict -> 'by_reviewer'
         )) ORDER BY v.place), '[]')
         FROM jsonb_array_elements(",
             $verdicts,

@@ -145,6 +145,8 @@ struct JsonVerdict<'a> {
     decision: Decision,
     #[serde(default)]
     allow_retry: bool,
+    #[serde(default)]
+    by_reviewer: bool,
     #[serde(borrow)]
     reason: Cow<'a, str>,
     time: jiff::Timestamp,
@@ -163,6 +165,7 @@ impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
             approver_alias: verdict.alias,
             decision: verdict.decision,
             allow_retry: verdict.allow_retry,
+            by_reviewer: verdict.by_reviewer,
             reason: verdict.reason,
             verdict_time: verdict.time.as_microsecond(),
             role_workspace: verdict.role_workspace,

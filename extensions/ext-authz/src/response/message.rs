@@ -141,7 +141,9 @@ impl Rejection {
                 format!("This attempt was not executed.{details}")
             }
             RejectionKind::Denied => {
-                format!("A person denied this call: {reason}. This attempt was not executed.{wait}")
+                let by_reviewer = self.approval.as_ref().is_some_and(|about| about.by_reviewer);
+                let who = if by_reviewer { "A program" } else { "A person" };
+                format!("{who} denied this call: {reason}. This attempt was not executed.{wait}")
             }
             // The gate is not asked about a refused route, so nothing is known of earlier attempts.
             RejectionKind::RefusedByPolicy => {

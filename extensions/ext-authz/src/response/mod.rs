@@ -93,6 +93,8 @@ pub(super) struct ApprovalSummary {
     status_url: String,
     /// Whether an approver has asked for a change to it, or to the request that it repeats.
     is_change_requested: bool,
+    /// Whether a program has decided it.
+    by_reviewer: bool,
     /// See [`question::sentences`].
     question_or_denial: Option<String>,
     /// See [`approval_display::progress`].
@@ -109,6 +111,7 @@ impl ApprovalSummary {
             url: String::new(),
             status_url: String::new(),
             is_change_requested: question::of(approval).is_some(),
+            by_reviewer: approval.is_decided_by_reviewer(),
             question_or_denial: question::sentences(approval, question::ADVICE),
             progress: approval_display::progress(approval),
         })

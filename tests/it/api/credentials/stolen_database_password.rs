@@ -114,7 +114,8 @@ const GRANTED: &str = "
     approvals.needs_confirmation INSERT; approvals.on_behalf_of INSERT; approvals.policy_digest INSERT; approvals.reason INSERT;
     approvals.request_hash INSERT; approvals.requested_by INSERT;
     approvals.requester_alias INSERT; approvals.requester_names INSERT;
-    approvals.result UPDATE; approvals.self_approval INSERT; approvals.series_hash INSERT;
+    approvals.result UPDATE; approvals.reviewable INSERT;
+    approvals.self_approval INSERT; approvals.series_hash INSERT;
     approvals.stale_time INSERT; approvals.stale_time UPDATE;
     approvals.state INSERT; approvals.state UPDATE; approvals.tags INSERT; approvals.verdicts UPDATE;
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;

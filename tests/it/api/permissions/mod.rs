@@ -56,10 +56,10 @@ fn permission_table_has_every_rpc_once() {
 
 /// The table as the docs show it.
 fn rendered() -> String {
-    const ROLES: [Role; 5] =
-        [Role::Requester, Role::Viewer, Role::Stopper, Role::Approver, Role::Admin];
+    const ROLES: [Role; 6] =
+        [Role::Requester, Role::Viewer, Role::Stopper, Role::Approver, Role::Admin, Role::Reviewer];
     let heads = ROLES.map(|role| format!(" {} |", role.as_str())).concat();
-    let mut lines = vec![format!("| call |{heads}"), "|---|---|---|---|---|---|".to_owned()];
+    let mut lines = vec![format!("| call |{heads}"), "|---|---|---|---|---|---|---|".to_owned()];
     for rpc in Rpc::ALL {
         let path = rpc.path();
         let grants = rpc.grants();

@@ -71,7 +71,7 @@ fn authorization(rpc: Rpc) -> String {
     let (role, _) = rpc.grants()[0];
     let subject = match role {
         Role::Requester => "backend",
-        Role::Approver | Role::Stopper => "alice",
+        Role::Approver | Role::Reviewer | Role::Stopper => "alice",
         Role::Viewer => "viewer",
         Role::Admin => "admin",
     };

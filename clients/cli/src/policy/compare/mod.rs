@@ -20,7 +20,7 @@ use approval_display::{
     record::{HistoryRecord, retention_warning},
     short_id,
 };
-use approval_policy::{CaseTerms, Policy, Requirement, file, groups_in};
+use approval_policy::{Policy, Requirement, file, groups_in};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
@@ -189,8 +189,13 @@ fn caveats(policy: &Policy) -> String {
              with an unused one.\n",
         );
     }
+    if cases.iter().any(|case| case.reviewer) {
+        text.push_str(
+            "Cases with reviewer are compared as if nothing had been denied in the day before.\n",
+        );
+    }
     let has_routes = !policy.backends().is_empty();
-    if has_routes && cases.iter().any(|case| case.terms == CaseTerms::Allow) {
+    if has_routes && cases.iter().any(|case| case.is_unattended()) {
         text.push_str(
             "Cases with allow may match other proxy requests, because the complete request \
              is not recorded.\n",
@@ -283,7 +288,9 @@ impl<'a> Recorded<'a> {
                     None => terms.approvers_from.clone(),
                 };
                 let from: Vec<String> = from.iter().map(ToString::to_string).collect();
-                let approvals = approvals(terms.approvals_required, &from, terms.self_approval);
+                let reviewer = terms.allows_reviewer && terms.charges.is_empty();
+                let approvals =
+                    approvals(terms.approvals_required, &from, terms.self_approval, reviewer);
                 let mut charges = terms.charges.iter();
                 let has_room = charges.any(|charge| charge.excess(&Usage::default()).is_none());
                 if has_room {

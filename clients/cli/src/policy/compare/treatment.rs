@@ -32,7 +32,12 @@ pub(super) enum Comparison {
 impl OldTreatment {
     pub(super) fn of(approval: &Approval) -> Self {
         let required = approval.approvals_required.cast_unsigned();
-        let terms = approvals(required, &approval.approvers_from, approval.self_approval);
+        let terms = approvals(
+            required,
+            &approval.approvers_from,
+            approval.self_approval,
+            approval.reviewable,
+        );
         if approval.budget_excess.is_some() { Self::OverBudget(terms) } else { Self::Held(terms) }
     }
 
@@ -73,12 +78,18 @@ impl fmt::Display for NewTreatment {
     }
 }
 
-/// The quorum and the groups of a request, and whether its user can approve it.
-pub(super) fn approvals(required: u32, from: &[String], self_approval: bool) -> String {
+/// The quorum and the groups of a request, and whether its user or a program can approve it.
+pub(super) fn approvals(
+    required: u32,
+    from: &[String],
+    self_approval: bool,
+    reviewer: bool,
+) -> String {
     let count =
         if required == 1 { "1 approval".to_owned() } else { format!("{required} approvals") };
     let own = if self_approval { ", self-approval allowed" } else { "" };
-    describe_quorum(format!("{count}{own}"), from)
+    let program = if reviewer { ", a program may approve" } else { "" };
+    describe_quorum(format!("{count}{own}{program}"), from)
 }
 
 /// Each request is in exactly one count.

@@ -176,6 +176,7 @@ pub(super) fn case_explanation(
                 text += &format!("\ncase {number} does not match{}: {when}", Sentence(&values));
             }
             (CaseMatch::Unread(fields), _) => {
+                let effect = if case.reviewer { "let a reviewer decide" } else { "allow it" };
                 // `rest` is the field with the remaining parts of a proxied request.
                 let (rest, named): (Vec<&str>, Vec<&str>) =
                     fields.iter().map(String::as_str).partition(|name| {
@@ -183,7 +184,7 @@ pub(super) fn case_explanation(
                     });
                 if !named.is_empty() {
                     text += &format!(
-                        "\ncase {number} would allow it, but does not read these context \
+                        "\ncase {number} would {effect}, but does not read these context \
                          fields: {}. If they do not matter, list them in extra_fields",
                         Sentence(&named.join(", "))
                     );
@@ -192,7 +193,7 @@ pub(super) fn case_explanation(
                     && let Some(gated) = gated
                 {
                     text += &format!(
-                        "\ncase {number} would allow it, but the route neither reads nor ignores {}",
+                        "\ncase {number} would {effect}, but the route neither reads nor ignores {}",
                         Sentence(&gated.undeclared.join(", "))
                     );
                 }
@@ -240,6 +241,9 @@ pub(super) fn example_person(policy: &Policy) -> Option<OnBehalfOf> {
 /// How many people must approve, and of which groups.
 pub(super) fn people(terms: &Terms) -> String {
     let count = match terms.approvals_required {
+        1 if terms.allows_reviewer && terms.charges.is_empty() => {
+            "1 person or a reviewer program has approved it".to_owned()
+        }
         1 => "1 person has approved it".to_owned(),
         count => format!("{count} people have approved it"),
     };

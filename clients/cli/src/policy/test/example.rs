@@ -38,6 +38,8 @@ pub(super) struct Example {
     approvals_required: Option<u32>,
     approvers_from: Option<Vec<Principal>>,
     self_approval: Option<bool>,
+    /// Always compared for a held operation, so that a test notices if a program can approve it.
+    reviewer: Option<bool>,
     within_budget: Option<bool>,
     /// Always compared, because a test with a misspelt action could otherwise pass without
     /// reaching the rule that it is meant to protect.
@@ -67,6 +69,7 @@ impl Example {
             ("approvals_required", self.approvals_required.is_some(), hold),
             ("approvers_from", self.approvers_from.is_some(), hold),
             ("self_approval", self.self_approval.is_some(), hold),
+            ("reviewer", self.reviewer.is_some(), hold),
             ("within_budget", self.within_budget.is_some(), allow),
         ] {
             if is_set && !applies {
@@ -142,10 +145,13 @@ impl Example {
         ];
         if let Some(terms) = &actual.terms {
             let groups = self.approvers_from.as_deref().map(sorted);
+            // An operation that is over its budget always needs a person.
+            let has_reviewer = terms.allows_reviewer && terms.charges.is_empty();
             differences.extend([
                 difference("approvals_required", self.approvals_required, terms.approvals_required),
                 difference("approvers_from", groups, sorted(&terms.approvers_from)),
                 difference("self_approval", self.self_approval, terms.self_approval),
+                difference("reviewer", self.reviewer.or(Some(false)), has_reviewer),
             ]);
         }
         differences.into_iter().flatten().collect()

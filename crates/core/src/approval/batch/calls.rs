@@ -43,7 +43,9 @@ impl Batch {
 
         match &answer {
             Ok(GateOutcome::Approved { approval, replayed: false }) => {
-                self.update_block(call, &inputs);
+                if !approval.is_decided_by_reviewer() {
+                    self.update_block(call, &inputs);
+                }
                 self.record_run_in_series(call, Some(approval.id()));
             }
             Ok(GateOutcome::Allowed(Allowance::Used(event))) => {
@@ -208,6 +210,9 @@ fn add_event(
         let frees_place = event.kind == EventKind::Cancelled && is_undecided;
         inputs.pending += u32::from(event.is_request());
         inputs.pending = inputs.pending.saturating_sub(frees_place.into());
+    }
+    if let Some(history) = &mut inputs.review_history {
+        history.has_open_approval |= event.is_request() && call.may_match(&request.denial_hash);
     }
     if request.operation == *own {
         inputs.open = if status.state.is_open() { approval.whole() } else { None };

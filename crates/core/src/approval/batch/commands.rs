@@ -53,6 +53,7 @@ impl Batch {
 
         let approval = self.approval(key)?;
         self.check_other_denials(&approval, command, people)?;
+        self.check_reviewer_spares_others(&approval, command, people)?;
         let Transition { events, answer } = transition::apply(
             &approval,
             approval.annotations.last_run.as_deref(),
@@ -118,6 +119,33 @@ impl Batch {
                     denial.is_some_and(|denial| denial.status.cooldown_end > Some(now));
                 if is_in_force { Ok(()) } else { Err(Error::NotPending(approval.state())) }
             }
+        }
+    }
+
+    /// Refuses a reviewer's denial that would close another approval for the same operation. That
+    /// one is not reviewable, and a person may have approved it.
+    fn check_reviewer_spares_others(
+        &self,
+        approval: &Approval,
+        command: &Command,
+        people: &People,
+    ) -> Result<(), Error> {
+        let Command::Decide { approver, decision: Decision::Deny, .. } = command else {
+            return Ok(());
+        };
+        if !people.is_reviewer(&approver.principal) || approval.state() != State::Pending {
+            return Ok(());
+        }
+
+        let request = &approval.request;
+        let has_duplicate = open_approvals(&self.state.approvals, &request.namespace).any(|open| {
+            open.request.denial_hash == request.operation.denial_hash
+                && open.request.id != request.id
+        });
+        if has_duplicate {
+            Err(Error::NotReviewable { reason: "another request for its operation is open" })
+        } else {
+            Ok(())
         }
     }
 

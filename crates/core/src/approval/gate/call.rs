@@ -14,6 +14,7 @@ use crate::approval::{
     Approval, Operation, OperationKey, Proxied, Terms,
     budget::{EarlierUse, Usage},
     people::{Actor, ClaimedNames},
+    review::ReviewHistory,
     series::Continuation,
     stop::Stop,
     transition::after,
@@ -189,6 +190,8 @@ pub struct RequireInputs {
     /// recent requests for the same operation. The batch derives this from its approvals and
     /// series.
     pub continuation: Option<Continuation>,
+    /// It is read only for a call whose terms [allow a reviewer](Terms::allows_reviewer).
+    pub review_history: Option<ReviewHistory>,
 }
 
 impl RequireInputs {
@@ -238,6 +241,8 @@ pub struct PreviousDenial {
     pub reason: Text,
     /// Whether the approver only asked for a change.
     pub is_change_requested: bool,
+    /// Whether a program gave the denial.
+    pub by_reviewer: bool,
 }
 
 /// The two variants of [`GateOutcome`] that a lookup may return. Neither permits execution, so

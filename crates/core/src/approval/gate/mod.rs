@@ -15,6 +15,7 @@ pub use self::{
 use super::{
     Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
     people::People,
+    review,
     transition::{Transition, after, change, expire},
 };
 use crate::{
@@ -210,7 +211,11 @@ fn pending_answer(pending: Approval, inputs: &RequireInputs) -> LookupAnswer {
             let closing = denial.closing()?;
             let is_recent = request.create_time < after(closing.time, PREVIOUS_DENIAL_WINDOW);
             let reason = closing.reason.filter(|_| is_recent)?;
-            Some(PreviousDenial { reason, is_change_requested: denial.is_change_requested() })
+            Some(PreviousDenial {
+                reason,
+                is_change_requested: denial.is_change_requested(),
+                by_reviewer: denial.is_decided_by_reviewer(),
+            })
         });
     LookupAnswer::Pending { approval: pending, previous_denial }
 }
@@ -376,6 +381,7 @@ fn create_request(
     mut events: Vec<Event>,
 ) -> Transition<GateOutcome> {
     let terms = &call.terms;
+    let stale_time = inputs.stale_time();
     let request = Request {
         id: new_id,
         namespace: call.namespace.clone(),
@@ -395,6 +401,12 @@ fn create_request(
         escalate_after: terms.escalate_after.clone(),
         self_approval: terms.self_approval,
         needs_confirmation: Some(terms.needs_confirmation),
+        is_reviewable: review::is_reviewable(
+            terms,
+            inputs.review_history,
+            stale_time.is_some(),
+            now,
+        ),
         policy_digest: terms.policy_digest.clone(),
         series: terms.series.as_ref().map(|membership| membership.series),
         first_request_time: inputs.continuation.map(|earlier| earlier.first_request_time),
@@ -406,7 +418,7 @@ fn create_request(
     let initial = Approval {
         request: Arc::new(request),
         status: ApprovalStatus {
-            stale_time: inputs.stale_time(),
+            stale_time,
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
         additional_reasons: Vec::new(),

@@ -33,6 +33,7 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
             placement: None,
             self_approval: false,
             needs_confirmation: false,
+            allows_reviewer: false,
             charges: Vec::new(),
             series: None,
             policy_digest: "".into(),

@@ -41,6 +41,8 @@ pub struct People {
     /// [`People::is_distrusted`] compares them.
     pub distrusted: Arc<[Principal]>,
     index: Arc<PeopleIndex>,
+    /// See [`People::with_reviewers`].
+    reviewers: Arc<BTreeSet<Principal>>,
     /// Applies to one approval: see [`People::with_lapses`].
     lapses: Vec<Lapse>,
     /// See [`People::with_slack`].
@@ -108,6 +110,16 @@ impl People {
     /// be the name of an ordinary JWT issuer.
     pub fn with_slack(&self) -> Self {
         Self { has_slack: true, ..self.clone() }
+    }
+
+    /// The same people, in a policy that gives these principals the role `reviewer`.
+    pub fn with_reviewers(&self, reviewers: BTreeSet<Principal>) -> Self {
+        Self { reviewers: Arc::new(reviewers), ..self.clone() }
+    }
+
+    /// Whether a principal is a [program](super::review), whose verdicts are never a person's.
+    pub fn is_reviewer(&self, principal: &Principal) -> bool {
+        self.reviewers.contains(principal)
     }
 
     /// Whether a principal gives its verdicts in Slack's dialogs.

@@ -76,6 +76,7 @@ pub fn apply(
             let Actor { principal, alias, .. } = approver.clone();
             let groups = verdict_groups(approval, &principal, *decision, groups);
             let verdict = Verdict {
+                by_reviewer: people.is_reviewer(&principal),
                 approver: principal,
                 alias,
                 claimed_names: verdict_names(approval, approver),

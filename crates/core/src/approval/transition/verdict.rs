@@ -7,7 +7,7 @@ use super::{after, change};
 use crate::{
     approval::{
         Approval, CancelCause, Decision, Event, EventKind, Operation, State, Verdict,
-        people::People, quorum,
+        people::People, quorum, review,
     },
     error::Error,
     model::series::Run,
@@ -46,8 +46,10 @@ pub(super) fn record(
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
     }
-    // After the check for a repeat, because the first verdict may predate this rule.
-    if can_permit {
+    if verdict.by_reviewer {
+        review::check(approval)?;
+    } else if can_permit {
+        // After the check for a repeat, because the first verdict may predate this rule.
         quorum::check_recognisable(request, &verdict.actor(), people)?;
     }
 

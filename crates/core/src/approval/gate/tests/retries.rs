@@ -59,7 +59,7 @@ fn a_retry_within_an_hour_gets_the_reason_of_a_denial_without_a_cooldown() {
         denial.status.verdicts[0].allow_retry = is_change_requested;
         let end = denial.status.decide_time.unwrap() + 1.hour();
         let reason = denial.status.verdicts[0].reason.clone();
-        let previous = PreviousDenial { reason, is_change_requested };
+        let previous = PreviousDenial { reason, is_change_requested, by_reviewer: false };
         let inputs = no_inputs().denial(denial);
 
         for (now, expected) in [(end - 1.nanosecond(), Some(previous)), (end, None)] {
