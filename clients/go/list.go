@@ -40,7 +40,7 @@ func (g *Gate) ListWorkspaces(ctx context.Context, request *pb.ListWorkspacesReq
 	})
 }
 
-// ListStops lists the active stops, oldest first.
+// ListStops lists the active stops, oldest first, or with Resumed the past stops, newest first.
 //
 // It fetches each page when the loop reaches it. An error ends the list, so check it for each item.
 func (g *Gate) ListStops(ctx context.Context, request *pb.ListStopsRequest) iter.Seq2[*pb.Stop, error] {

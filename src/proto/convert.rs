@@ -146,6 +146,10 @@ pub(crate) fn without_highlights(
             severity: severity(approval, policy).into(),
             raw_values: policy.display_has_changed(operation),
             proxied: operation.own_denial_hash().is_some(),
+            action_label: match status.state {
+                State::Pending => policy.action_label(operation).unwrap_or_default(),
+                _ => String::new(),
+            },
             ..Default::default()
         }),
         reader_view: None,
@@ -396,6 +400,7 @@ pub fn stop(stop: &Stop) -> proto::Stop {
         stopped_by_alias: name(stop.stopped_by_alias.as_ref()),
         stop_time: Some(timestamp(stop.stop_time)),
         workspace_unregistered: None,
+        resumption: None,
     }
 }
 

@@ -107,6 +107,8 @@ fn figures(mut tally: Tally) -> v1alpha::Stats {
         pending: count(Category::Pending),
         used: count(Category::Used),
         unused: count(Category::NeverUsed),
+        succeeded: count(Category::Succeeded),
+        unreported: count(Category::Unreported),
         failed: count(Category::Failed),
         unknown: count(Category::Unknown),
         budget_uses: count(Category::Allowed),

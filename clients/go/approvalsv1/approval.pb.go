@@ -1640,8 +1640,11 @@ type DisplayHints struct {
 	// the length of the list, the list has exactly the missing places. It is less if
 	// somebody who has approved may count for either of two groups.
 	MissingGroupApprovers int32 `protobuf:"varint,10,opt,name=missing_group_approvers,json=missingGroupApprovers,proto3" json:"missing_group_approvers,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// What a pending request's title calls its action, for the heading of a group.
+	// Empty if the action's own name says the same.
+	ActionLabel   string `protobuf:"bytes,12,opt,name=action_label,json=actionLabel,proto3" json:"action_label,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DisplayHints) Reset() {
@@ -1735,6 +1738,13 @@ func (x *DisplayHints) GetMissingGroupApprovers() int32 {
 		return x.MissingGroupApprovers
 	}
 	return 0
+}
+
+func (x *DisplayHints) GetActionLabel() string {
+	if x != nil {
+		return x.ActionLabel
+	}
+	return ""
 }
 
 // How often a context contains one of the strings that the policy highlights.
@@ -2395,7 +2405,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\vapproval_id\x18\x04 \x01(\tR\n" +
 	"approvalId\x125\n" +
 	"\x06result\x18\x05 \x01(\x0e2\x1d.approvals.v1.OperationResultR\x06result\x12%\n" +
-	"\x0esame_operation\x18\x06 \x01(\bR\rsameOperation\"\xd0\x03\n" +
+	"\x0esame_operation\x18\x06 \x01(\bR\rsameOperation\"\xf3\x03\n" +
 	"\fDisplayHints\x122\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x16.approvals.v1.SeverityR\bseverity\x127\n" +
 	"\n" +
@@ -2409,7 +2419,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x11missing_approvers\x18\b \x01(\x05R\x10missingApprovers\x12%\n" +
 	"\x0emissing_groups\x18\t \x03(\tR\rmissingGroups\x126\n" +
 	"\x17missing_group_approvers\x18\n" +
-	" \x01(\x05R\x15missingGroupApproversJ\x04\b\x02\x10\x03J\x04\b\x03\x10\x04\"\x7f\n" +
+	" \x01(\x05R\x15missingGroupApprovers\x12!\n" +
+	"\faction_label\x18\f \x01(\tR\vactionLabelJ\x04\b\x02\x10\x03J\x04\b\x03\x10\x04\"\x7f\n" +
 	"\tHighlight\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x12!\n" +

@@ -247,7 +247,7 @@ type ApprovalServiceClient interface {
 	// RESOURCE_EXHAUSTED / TOO_MANY_CALLS: the server is still cancelling the
 	//   approvals of 1,000 resumed stops by the same principal. Retry the call.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
-	// Lists the active stops, oldest first, in pages.
+	// Lists the active stops, or else the resumed ones, in pages.
 	ListStops(ctx context.Context, in *ListStopsRequest, opts ...grpc.CallOption) (*ListStopsResponse, error)
 	// Returns the gated actions, with what a client needs to request and display
 	// them. Only viewers and admins of all namespaces and workspaces also get the
@@ -613,7 +613,7 @@ type ApprovalServiceServer interface {
 	// RESOURCE_EXHAUSTED / TOO_MANY_CALLS: the server is still cancelling the
 	//   approvals of 1,000 resumed stops by the same principal. Retry the call.
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
-	// Lists the active stops, oldest first, in pages.
+	// Lists the active stops, or else the resumed ones, in pages.
 	ListStops(context.Context, *ListStopsRequest) (*ListStopsResponse, error)
 	// Returns the gated actions, with what a client needs to request and display
 	// them. Only viewers and admins of all namespaces and workspaces also get the

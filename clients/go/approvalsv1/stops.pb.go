@@ -49,8 +49,10 @@ type Stop struct {
 	// Unset in events, for a caller who may not list the stop, and if the check
 	// failed.
 	WorkspaceUnregistered *bool `protobuf:"varint,9,opt,name=workspace_unregistered,json=workspaceUnregistered,proto3,oneof" json:"workspace_unregistered,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// How it ended. Set only in a list of resumed stops.
+	Resumption    *Resumption `protobuf:"bytes,10,opt,name=resumption,proto3" json:"resumption,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Stop) Reset() {
@@ -146,6 +148,97 @@ func (x *Stop) GetWorkspaceUnregistered() bool {
 	return false
 }
 
+func (x *Stop) GetResumption() *Resumption {
+	if x != nil {
+		return x.Resumption
+	}
+	return nil
+}
+
+// The end of a stop.
+type Resumption struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the stop was resumed.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The principal that resumed it.
+	ResumedBy string `protobuf:"bytes,2,opt,name=resumed_by,json=resumedBy,proto3" json:"resumed_by,omitempty"`
+	// The name of resumed_by from its issuer's alias_claim, not escaped. Empty if
+	// it had none.
+	ResumedByAlias string `protobuf:"bytes,3,opt,name=resumed_by_alias,json=resumedByAlias,proto3" json:"resumed_by_alias,omitempty"`
+	// The reason. Empty for a caller who may not see the stop's reason.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Whether the names and reasons were erased. They are then empty here, and
+	// the stop's own names are "erased:erased".
+	Erased        bool `protobuf:"varint,5,opt,name=erased,proto3" json:"erased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Resumption) Reset() {
+	*x = Resumption{}
+	mi := &file_approvals_v1_stops_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Resumption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Resumption) ProtoMessage() {}
+
+func (x *Resumption) ProtoReflect() protoreflect.Message {
+	mi := &file_approvals_v1_stops_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Resumption.ProtoReflect.Descriptor instead.
+func (*Resumption) Descriptor() ([]byte, []int) {
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Resumption) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Resumption) GetResumedBy() string {
+	if x != nil {
+		return x.ResumedBy
+	}
+	return ""
+}
+
+func (x *Resumption) GetResumedByAlias() string {
+	if x != nil {
+		return x.ResumedByAlias
+	}
+	return ""
+}
+
+func (x *Resumption) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Resumption) GetErased() bool {
+	if x != nil {
+		return x.Erased
+	}
+	return false
+}
+
 // Arguments of Stop.
 type StopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -170,7 +263,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[1]
+	mi := &file_approvals_v1_stops_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -182,7 +275,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[1]
+	mi := &file_approvals_v1_stops_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -195,7 +288,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{1}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StopRequest) GetNamespace() string {
@@ -250,7 +343,7 @@ type StopResponse struct {
 
 func (x *StopResponse) Reset() {
 	*x = StopResponse{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[2]
+	mi := &file_approvals_v1_stops_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -262,7 +355,7 @@ func (x *StopResponse) String() string {
 func (*StopResponse) ProtoMessage() {}
 
 func (x *StopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[2]
+	mi := &file_approvals_v1_stops_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -275,7 +368,7 @@ func (x *StopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopResponse.ProtoReflect.Descriptor instead.
 func (*StopResponse) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{2}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StopResponse) GetStop() *Stop {
@@ -331,7 +424,7 @@ type StopSuggestions struct {
 
 func (x *StopSuggestions) Reset() {
 	*x = StopSuggestions{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[3]
+	mi := &file_approvals_v1_stops_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -343,7 +436,7 @@ func (x *StopSuggestions) String() string {
 func (*StopSuggestions) ProtoMessage() {}
 
 func (x *StopSuggestions) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[3]
+	mi := &file_approvals_v1_stops_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -356,7 +449,7 @@ func (x *StopSuggestions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopSuggestions.ProtoReflect.Descriptor instead.
 func (*StopSuggestions) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{3}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StopSuggestions) GetCorrectedWorkspaceId() string {
@@ -402,7 +495,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[4]
+	mi := &file_approvals_v1_stops_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +507,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[4]
+	mi := &file_approvals_v1_stops_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +520,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{4}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ResumeRequest) GetNamespace() string {
@@ -460,7 +553,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[5]
+	mi := &file_approvals_v1_stops_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -472,7 +565,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[5]
+	mi := &file_approvals_v1_stops_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -485,7 +578,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{5}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{6}
 }
 
 // Arguments of ListStops.
@@ -493,18 +586,22 @@ type ListStopsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The namespace. Empty means "default".
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// At most this many; 0 means 50, more than 100 means 100.
+	// At most this many; 0 means 50, more than 100 means 100. A page of resumed
+	// stops has at most 50.
 	PageSize int32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// The previous page's next_page_token, which is opaque. The namespace must be
-	// the same, or the call is INVALID_ARGUMENT.
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// The previous page's next_page_token, which is opaque. The namespace and
+	// resumed must be the same, or the call is INVALID_ARGUMENT.
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// List the resumed stops instead of the active ones. A server before 0.3.0
+	// ignores this, so check resumed in the response.
+	Resumed       bool `protobuf:"varint,4,opt,name=resumed,proto3" json:"resumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListStopsRequest) Reset() {
 	*x = ListStopsRequest{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[6]
+	mi := &file_approvals_v1_stops_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +613,7 @@ func (x *ListStopsRequest) String() string {
 func (*ListStopsRequest) ProtoMessage() {}
 
 func (x *ListStopsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[6]
+	mi := &file_approvals_v1_stops_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +626,7 @@ func (x *ListStopsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStopsRequest.ProtoReflect.Descriptor instead.
 func (*ListStopsRequest) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{6}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListStopsRequest) GetNamespace() string {
@@ -553,20 +650,33 @@ func (x *ListStopsRequest) GetPageToken() string {
 	return ""
 }
 
-// One page of active stops.
+func (x *ListStopsRequest) GetResumed() bool {
+	if x != nil {
+		return x.Resumed
+	}
+	return false
+}
+
+// One page of stops.
 type ListStopsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Oldest first.
+	// Active stops: oldest first. Resumed stops: the last resumed first.
 	Stops []*Stop `protobuf:"bytes,1,rep,name=stops,proto3" json:"stops,omitempty"`
-	// Empty on the last page.
+	// Empty on the last page. An earlier page of resumed stops can be short or
+	// empty, because one call searches at most 1,000.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Whether these are resumed stops.
+	Resumed bool `protobuf:"varint,3,opt,name=resumed,proto3" json:"resumed,omitempty"`
+	// Only with resumed: retention has deleted the stops that were resumed up to
+	// this time. Unset if it has deleted nothing.
+	DeletedUntilTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deleted_until_time,json=deletedUntilTime,proto3" json:"deleted_until_time,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListStopsResponse) Reset() {
 	*x = ListStopsResponse{}
-	mi := &file_approvals_v1_stops_proto_msgTypes[7]
+	mi := &file_approvals_v1_stops_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +688,7 @@ func (x *ListStopsResponse) String() string {
 func (*ListStopsResponse) ProtoMessage() {}
 
 func (x *ListStopsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_stops_proto_msgTypes[7]
+	mi := &file_approvals_v1_stops_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +701,7 @@ func (x *ListStopsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStopsResponse.ProtoReflect.Descriptor instead.
 func (*ListStopsResponse) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{7}
+	return file_approvals_v1_stops_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListStopsResponse) GetStops() []*Stop {
@@ -608,11 +718,25 @@ func (x *ListStopsResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ListStopsResponse) GetResumed() bool {
+	if x != nil {
+		return x.Resumed
+	}
+	return false
+}
+
+func (x *ListStopsResponse) GetDeletedUntilTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeletedUntilTime
+	}
+	return nil
+}
+
 var File_approvals_v1_stops_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\n" +
-	"\x18approvals/v1/stops.proto\x12\fapprovals.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe6\x02\n" +
+	"\x18approvals/v1/stops.proto\x12\fapprovals.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x03\n" +
 	"\x04Stop\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -623,8 +747,20 @@ const file_approvals_v1_stops_proto_rawDesc = "" +
 	"stopped_by\x18\x06 \x01(\tR\tstoppedBy\x127\n" +
 	"\tstop_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bstopTime\x12(\n" +
 	"\x10stopped_by_alias\x18\b \x01(\tR\x0estoppedByAlias\x12:\n" +
-	"\x16workspace_unregistered\x18\t \x01(\bH\x00R\x15workspaceUnregistered\x88\x01\x01B\x19\n" +
-	"\x17_workspace_unregistered\"\x84\x01\n" +
+	"\x16workspace_unregistered\x18\t \x01(\bH\x00R\x15workspaceUnregistered\x88\x01\x01\x128\n" +
+	"\n" +
+	"resumption\x18\n" +
+	" \x01(\v2\x18.approvals.v1.ResumptionR\n" +
+	"resumptionB\x19\n" +
+	"\x17_workspace_unregistered\"\xb5\x01\n" +
+	"\n" +
+	"Resumption\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
+	"\n" +
+	"resumed_by\x18\x02 \x01(\tR\tresumedBy\x12(\n" +
+	"\x10resumed_by_alias\x18\x03 \x01(\tR\x0eresumedByAlias\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06erased\x18\x05 \x01(\bR\x06erased\"\x84\x01\n" +
 	"\vStopRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12!\n" +
 	"\fworkspace_id\x18\x02 \x01(\tR\vworkspaceId\x12\x1c\n" +
@@ -647,15 +783,18 @@ const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x17\n" +
 	"\astop_id\x18\x02 \x01(\tR\x06stopId\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x10\n" +
-	"\x0eResumeResponse\"l\n" +
+	"\x0eResumeResponse\"\x86\x01\n" +
 	"\x10ListStopsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"e\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
+	"\aresumed\x18\x04 \x01(\bR\aresumed\"\xc9\x01\n" +
 	"\x11ListStopsResponse\x12(\n" +
 	"\x05stops\x18\x01 \x03(\v2\x12.approvals.v1.StopR\x05stops\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageTokenB$\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x18\n" +
+	"\aresumed\x18\x03 \x01(\bR\aresumed\x12H\n" +
+	"\x12deleted_until_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x10deletedUntilTimeB$\n" +
 	"\x14approvalauthority.v1B\n" +
 	"StopsProtoP\x01b\x06proto3"
 
@@ -671,28 +810,32 @@ func file_approvals_v1_stops_proto_rawDescGZIP() []byte {
 	return file_approvals_v1_stops_proto_rawDescData
 }
 
-var file_approvals_v1_stops_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_approvals_v1_stops_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_approvals_v1_stops_proto_goTypes = []any{
 	(*Stop)(nil),                  // 0: approvals.v1.Stop
-	(*StopRequest)(nil),           // 1: approvals.v1.StopRequest
-	(*StopResponse)(nil),          // 2: approvals.v1.StopResponse
-	(*StopSuggestions)(nil),       // 3: approvals.v1.StopSuggestions
-	(*ResumeRequest)(nil),         // 4: approvals.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 5: approvals.v1.ResumeResponse
-	(*ListStopsRequest)(nil),      // 6: approvals.v1.ListStopsRequest
-	(*ListStopsResponse)(nil),     // 7: approvals.v1.ListStopsResponse
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*Resumption)(nil),            // 1: approvals.v1.Resumption
+	(*StopRequest)(nil),           // 2: approvals.v1.StopRequest
+	(*StopResponse)(nil),          // 3: approvals.v1.StopResponse
+	(*StopSuggestions)(nil),       // 4: approvals.v1.StopSuggestions
+	(*ResumeRequest)(nil),         // 5: approvals.v1.ResumeRequest
+	(*ResumeResponse)(nil),        // 6: approvals.v1.ResumeResponse
+	(*ListStopsRequest)(nil),      // 7: approvals.v1.ListStopsRequest
+	(*ListStopsResponse)(nil),     // 8: approvals.v1.ListStopsResponse
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 }
 var file_approvals_v1_stops_proto_depIdxs = []int32{
-	8, // 0: approvals.v1.Stop.stop_time:type_name -> google.protobuf.Timestamp
-	0, // 1: approvals.v1.StopResponse.stop:type_name -> approvals.v1.Stop
-	3, // 2: approvals.v1.StopResponse.suggestions:type_name -> approvals.v1.StopSuggestions
-	0, // 3: approvals.v1.ListStopsResponse.stops:type_name -> approvals.v1.Stop
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	9, // 0: approvals.v1.Stop.stop_time:type_name -> google.protobuf.Timestamp
+	1, // 1: approvals.v1.Stop.resumption:type_name -> approvals.v1.Resumption
+	9, // 2: approvals.v1.Resumption.time:type_name -> google.protobuf.Timestamp
+	0, // 3: approvals.v1.StopResponse.stop:type_name -> approvals.v1.Stop
+	4, // 4: approvals.v1.StopResponse.suggestions:type_name -> approvals.v1.StopSuggestions
+	0, // 5: approvals.v1.ListStopsResponse.stops:type_name -> approvals.v1.Stop
+	9, // 6: approvals.v1.ListStopsResponse.deleted_until_time:type_name -> google.protobuf.Timestamp
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_stops_proto_init() }
@@ -701,14 +844,14 @@ func file_approvals_v1_stops_proto_init() {
 		return
 	}
 	file_approvals_v1_stops_proto_msgTypes[0].OneofWrappers = []any{}
-	file_approvals_v1_stops_proto_msgTypes[2].OneofWrappers = []any{}
+	file_approvals_v1_stops_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_approvals_v1_stops_proto_rawDesc), len(file_approvals_v1_stops_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -126,8 +126,8 @@ impl Gate {
         self.call(request, rpc!(ApprovalServiceClient::resume)).await.map(drop)
     }
 
-    /// Lists the active stops, oldest first. It fetches each page when you reach it, and ends after
-    /// an error.
+    /// Lists the active stops, oldest first, or with `resumed` the past stops, newest first. It
+    /// fetches each page when you reach it, and ends after an error.
     pub fn list_stops(
         &self,
         request: proto::ListStopsRequest,

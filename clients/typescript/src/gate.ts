@@ -318,7 +318,7 @@ export class Gate {
     await this.call((approvals, options) => approvals.resume(request, options));
   }
 
-  /** The active stops, oldest first. */
+  /** The active stops, oldest first. With `resumed`, the past stops instead, newest first. */
   listStops(request: Fields<typeof proto.ListStopsRequestSchema> = {}): Listing<proto.Stop, proto.ListStopsResponse> {
     const fields = structuredClone(request);
     const fetchPage = (pageToken: string) =>

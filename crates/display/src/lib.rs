@@ -12,7 +12,7 @@ pub use self::{
     ids::{
         SHORT_ID_DIGITS, confirmation_code, identifiers, namespace, short_id, suggested_command,
     },
-    outcome::{allows_retry, result, result_heading, was_stopped, why_cancelled},
+    outcome::{allows_retry, cooldown_end, result, result_heading, was_stopped, why_cancelled},
     quorum::progress,
     request::{reasons, title_line, title_names_user},
     status::{
@@ -20,8 +20,8 @@ pub use self::{
         late_report_time, lifting, outcome_word, state, state_alone, state_with_expiry, state_word,
     },
     stops::{
-        MATCHES_NOBODY, MAX_COUNTED_APPROVALS, NOT_CHECKED, StopScope, UNREGISTERED_NOTE,
-        past_stop_impact, stop_impact, stop_warning, stopped_requester,
+        MATCHES_NOBODY, MAX_COUNTED_APPROVALS, MISTYPED_REASON, NOT_CHECKED, StopScope,
+        UNREGISTERED_NOTE, past_stop_impact, stop_impact, stop_warning, stopped_requester,
     },
     time::{deadline, format_duration, time_left},
 };

@@ -47,6 +47,14 @@ pub fn allows_retry(approval: &Approval) -> bool {
     approval.cooldown_end_time.is_some_and(|end| Some(end) == approval.decide_time)
 }
 
+/// When a denial's cooldown ends or has ended. `None` if it had none, or was lifted.
+pub fn cooldown_end(approval: &Approval) -> Option<ProtoTimestamp> {
+    let is_binding = approval.state() == ApprovalState::Denied
+        && approval.follow_up.is_none()
+        && !allows_retry(approval);
+    approval.cooldown_end_time.filter(|_| is_binding)
+}
+
 /// The result of an approval's operation, or of an earlier run of it, as people read it.
 pub fn result(approval: &Approval, result: OperationResult) -> &'static str {
     // A proxy sees only the status, and some APIs return errors in a successful response.

@@ -17,8 +17,15 @@ pub const OUTCOME_COLUMNS: [Category; 7] = {
 };
 
 /// The columns of a table about what happened after the decision.
-pub const USE_COLUMNS: [Category; 5] =
-    [Category::Used, Category::Failed, Category::Unknown, Category::NeverUsed, Category::Allowed];
+pub const USE_COLUMNS: [Category; 7] = [
+    Category::Used,
+    Category::Succeeded,
+    Category::Failed,
+    Category::Unknown,
+    Category::Unreported,
+    Category::NeverUsed,
+    Category::Allowed,
+];
 
 pub const MEDIAN_LABEL: &str = "Median time to a decision";
 
@@ -35,8 +42,10 @@ pub fn label(category: Category) -> &'static str {
         Category::Pending => "Pending",
         Category::Used => "Approved and used",
         Category::NeverUsed => "Approved, never used",
+        Category::Succeeded => "Used and succeeded",
         Category::Failed => "Used and failed",
         Category::Unknown => "Result unknown",
+        Category::Unreported => "Result not reported",
         Category::Allowed => "Allowed by a budget",
     }
 }
@@ -53,8 +62,10 @@ pub fn count(stats: &Stats, category: Category) -> i32 {
         Category::Pending => stats.pending,
         Category::Used => stats.used,
         Category::NeverUsed => stats.unused,
+        Category::Succeeded => stats.succeeded,
         Category::Failed => stats.failed,
         Category::Unknown => stats.unknown,
+        Category::Unreported => stats.unreported,
         Category::Allowed => stats.budget_uses,
     }
 }
@@ -140,7 +151,7 @@ pub fn period(stats: &GetStatsResponse) -> String {
     format!("{} to {}, UTC", moment(timestamp(stats.start_time)), moment(last))
 }
 
-/// Why the figures may cover less than the requested period.
+/// Why the figures may be incomplete.
 pub fn warnings(stats: &GetStatsResponse) -> Vec<String> {
     let truncated = stats.truncated.then(|| {
         let since = moment(timestamp(stats.start_time));
@@ -149,7 +160,13 @@ pub fn warnings(stats: &GetStatsResponse) -> Vec<String> {
         )
     });
     let retention = stats.deleted_until_time.map(retention_warning);
-    truncated.into_iter().chain(retention).collect()
+    let mut warnings: Vec<String> = truncated.into_iter().chain(retention).collect();
+
+    let total = stats.total.unwrap_or_default();
+    if total.succeeded + total.failed + total.unknown + total.unreported < total.used {
+        warnings.push("The server is too old to count successes and unreported runs.".to_owned());
+    }
+    warnings
 }
 
 fn timestamp(time: Option<ProtoTimestamp>) -> Timestamp {

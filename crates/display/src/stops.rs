@@ -3,9 +3,10 @@
 use std::fmt;
 
 use approval_api::{escape::quoted, proto::Stop};
-use approval_core::approval::stop_match::UnknownPart;
+use approval_core::approval::{stop::ERASED_PRINCIPAL, stop_match::UnknownPart};
 
 use crate::{
+    ERASED_REQUESTER,
     stop_input::{Intent, only_name_read},
     workspace_names::id_with_name,
 };
@@ -21,6 +22,9 @@ pub const MATCHES_NOBODY: &str = "stop matches nobody so far";
 
 /// Replaces "stopped" in the headline of a stop that may match nobody, because the check failed.
 pub const NOT_CHECKED: &str = "stopped, but not checked against the known names";
+
+/// The reason that is offered for resuming a stop whose name was corrected.
+pub const MISTYPED_REASON: &str = "The name was mistyped, and matched nobody.";
 
 /// Displays as `everything in w1 for sam in the namespace acme`. Its fields are not escaped.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +75,9 @@ impl fmt::Display for StopScope<'_> {
 /// A stop's requester, formatted by `name`. A requester called "everyone" must not look like a stop
 /// of everyone, and a list must not look like a stop of everybody on it.
 pub fn stopped_requester(requester: &str, name: fn(&str) -> String) -> String {
+    if requester == ERASED_PRINCIPAL {
+        return ERASED_REQUESTER.to_owned();
+    }
     if let Some(only) = only_name_read(requester) {
         return format!("only {}, out of {}", name(&only), name(requester));
     }

@@ -36,10 +36,12 @@ impl Inbox {
     pub(crate) async fn banner(&self, caller: &Caller, namespace: &Namespace) -> Banner {
         let mut stops = self.active_stops(caller, namespace).await;
         let count = stops.len();
-        stops.truncate(MAX_BANNER_STOPS);
+        // A corrected name has two stops, and the one that matches must not be left out.
+        stops.truncate(2 * MAX_BANNER_STOPS);
 
         let mut lines = self.stop_lines(caller, namespace, stops).await;
         lines.sort_by_key(|line| line.matches_nobody);
+        lines.truncate(MAX_BANNER_STOPS);
         let warnings = self.service.database_warnings(caller);
         Banner { warnings, lines, count, link: link("/stops", namespace, &[]) }
     }

@@ -4,7 +4,10 @@
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
-use approval_core::{approval::id_suffix::IdSuffix, error::Error};
+use approval_core::{
+    approval::{CancelCause, id_suffix::IdSuffix},
+    error::Error,
+};
 use approval_display::SHORT_ID_DIGITS;
 use approval_service::{
     extension::{BudgetUses, Page, auth::Caller},
@@ -25,11 +28,13 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub(crate) struct HistoryQuery {
-    /// The filters that the store applies. It has no index for the words or the topic.
+    /// The filters that the store applies. It has no index for the words, the topic or the stop.
     pub(crate) filters: ApprovalQuery,
     pub(crate) words: String,
     /// The key of one of the most frequent requests in Insights. Empty for all rows.
     pub(crate) topic: String,
+    /// Only the approvals that this stop has cancelled.
+    pub(crate) stop: Option<Uuid>,
     /// The list starts below this id.
     pub(crate) before: Option<Uuid>,
     /// The list ends with this id.
@@ -45,7 +50,7 @@ impl Inbox {
         query: &HistoryQuery,
         size: usize,
     ) -> Result<Page, Error> {
-        let HistoryQuery { filters, words, topic, before, oldest } = query;
+        let HistoryQuery { filters, words, topic, stop, before, oldest } = query;
         let mut page = match self.search_by_id(caller, namespace, query, size).await? {
             Some(page) => page,
             None => self.service.find(caller, namespace, filters.clone(), *before, size).await?,
@@ -55,6 +60,10 @@ impl Inbox {
             page.approvals.retain(|one| one.id() >= oldest);
             page.uses.retain(|event| event.used.id >= oldest);
             page.rest = page.rest.filter(|rest| *rest > oldest);
+        }
+        if let Some(stop) = *stop {
+            page.approvals.retain(|one| one.cancellation() == Some(CancelCause::Stop(stop)));
+            page.uses.clear();
         }
         if !topic.is_empty() {
             page.approvals.retain(|one| caller.policy().has_topic(one, topic));
@@ -75,7 +84,7 @@ impl Inbox {
         mut query: HistoryQuery,
         wanted: usize,
     ) -> Result<Page, Error> {
-        if query.words.is_empty() && query.topic.is_empty() {
+        if query.words.is_empty() && query.topic.is_empty() && query.stop.is_none() {
             return self.history_batch(caller, namespace, &query, wanted).await;
         }
 

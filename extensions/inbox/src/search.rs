@@ -39,7 +39,7 @@ const QUOTATION_MARKS: [char; 10] = ['"', '\'', '`', '“', '”', '„', '‘',
 
 impl Inbox {
     /// Keeps the approvals in which each word occurs, ignoring case, accents and quotation marks
-    /// around it: in the text of the approval's row, the action, the workspace's id, the reasons or
+    /// around it: in the text of the approval's row, the action, the workspace's id, the reasons, the result's detail or
     /// the parameters. Hidden values never match. A word also matches if it is the approval's id or
     /// short id.
     pub(super) async fn retain_matching(
@@ -101,7 +101,7 @@ fn approval_texts(approval: &Approval, cannot_be_used: bool, now: Timestamp) -> 
     texts.push(approval.requester_alias.clone());
 
     let mut lines: Vec<_> = display::approvals(approval).collect();
-    lines.extend(display::lifting(approval));
+    lines.extend(display::follow_up(approval));
     // Otherwise any part of "pending" would match the whole inbox.
     if approval.state() != ApprovalState::Pending {
         let state = display::state(approval, now);

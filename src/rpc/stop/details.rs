@@ -29,7 +29,7 @@ const MAX_READS_PER_PAGE: usize = 20;
 /// How long a refused call waits for the name of the stop's creator.
 const ALIAS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A stop with its complete reason.
+/// A stop with its complete reason, and its end if it was resumed.
 pub struct StopDetails {
     pub id: Uuid,
     pub stop: proto::Stop,
@@ -82,6 +82,7 @@ impl ApprovalService {
         let store = self.store.of(caller);
         let stops = store.stops_by_id(namespace, ids).await?;
         let visibility = StopVisibility::read(&store, &reader, namespace, &stops).await?;
+        let ends = store.resume_events(namespace, &stops).await?;
 
         let scope = resume_scope(caller, namespace);
         let paths = match scope {
@@ -99,7 +100,7 @@ impl ApprovalService {
 
         let mut details = Vec::new();
         for stop in &stops {
-            let Some(view) = visibility.view(stop) else { continue };
+            let Some(view) = visibility.view_with_end(stop, ends.get(&stop.id)) else { continue };
             let path = paths.get(&stop.workspace_id).map_or(&[][..], |path| &path[..]);
             let resume_refusal = if stop.is_permanent() {
                 Some(Error::stopped(stop))

@@ -34,6 +34,8 @@ pub struct Impact {
     pub cancelled: Option<u32>,
     /// `Nobody` only if none of the stops matches anybody.
     pub matched: StopMatch,
+    /// Whether they may apply to the caller, who then cannot resume them.
+    pub bars_caller: bool,
     /// The ids of a few affected approvals that are still open.
     examples: Vec<Uuid>,
 }
@@ -83,6 +85,11 @@ impl ApprovalService {
         let people = caller.policy().people();
         let counted = timeout(COUNT_TIMEOUT, count(&store, &mut stops, people)).await;
         let mut impact = log_failure(counted).unwrap_or_default();
+
+        let actor = caller.actor();
+        let resumer = caller.may_approve().then_some(&actor);
+        impact.bars_caller =
+            stops.iter().any(|stop| stop.check_resumer(resumer, &[], people).is_err());
 
         impact.matched = if impact.cancelled.is_some_and(|count| count > 0) {
             StopMatch::Somebody

@@ -4,14 +4,14 @@ use std::{mem, sync::Arc};
 
 use approval_api::proto;
 use approval_core::error::Error;
-use approval_engine::auth::Caller;
+use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_store::stops::list::{Reasons, StopSearch};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::visibility::StopVisibility;
 use crate::{
-    proto::{fields::FieldParser, page_token::PageTokens},
+    proto::{convert, fields::FieldParser, page_token::PageTokens},
     rpc::ApprovalService,
 };
 
@@ -21,13 +21,23 @@ const MAX_PAGE_SIZE: usize = 100;
 /// One more than a page, to see whether another page follows.
 const STOPS_PER_READ: usize = MAX_PAGE_SIZE + 1;
 
-/// A stop's time and id. The stops that one move creates have the same time.
-type Position = (Timestamp, Uuid);
+/// A stop's time, or that of its end, and its id. The stops that one move creates have the same
+/// time.
+pub(super) type Position = (Timestamp, Uuid);
 
 impl ApprovalService {
     pub(crate) async fn list_stops(
         self: Arc<Self>,
         caller: Caller,
+        request: proto::ListStopsRequest,
+    ) -> Result<proto::ListStopsResponse, Error> {
+        self.page_of_stops(&caller, request).await
+    }
+
+    /// `ListStops`, for a caller of any method.
+    pub async fn page_of_stops(
+        &self,
+        caller: &Caller,
         mut request: proto::ListStopsRequest,
     ) -> Result<proto::ListStopsResponse, Error> {
         let token = mem::take(&mut request.page_token);
@@ -39,11 +49,22 @@ impl ApprovalService {
             let after = fields.page_token(&token, &tokens, decode_position);
             Some((namespace?, size?.min(MAX_PAGE_SIZE), after?))
         })?;
-        let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+        let scope = caller.scope_for(Rpc::ListStops, &namespace).ok_or(Error::RoleMissing)?;
+
+        if request.resumed {
+            let past = self.past_stops(caller, &scope, &namespace, after, size).await?;
+            let next_page_token = past.rest.map(|rest| tokens.encode(&encode_position(rest)));
+            return Ok(proto::ListStopsResponse {
+                stops: past.stops,
+                next_page_token: next_page_token.unwrap_or_default(),
+                resumed: true,
+                deleted_until_time: past.deleted_until.map(convert::timestamp),
+            });
+        }
 
         // The search reads past hidden stops, because a page token that pointed at one would
         // reveal it.
-        let store = self.store.of(&caller);
+        let store = self.store.of(caller);
         let search = StopSearch {
             namespace: &namespace,
             roots: scope.roots().unwrap_or_default(),
@@ -70,7 +91,7 @@ impl ApprovalService {
             Some(_) | None => String::new(),
         };
         let stops = stops.iter().filter_map(|stop| visibility.view(stop)).collect();
-        Ok(proto::ListStopsResponse { stops, next_page_token })
+        Ok(proto::ListStopsResponse { stops, next_page_token, ..Default::default() })
     }
 }
 

@@ -35,6 +35,7 @@ mod impact;
 mod list;
 mod match_cache;
 mod new_stop;
+mod past;
 mod suggestions;
 pub(crate) mod visibility;
 

@@ -1,5 +1,5 @@
-//! The names that somebody may want to stop. They come only from the workspaces that the caller may
-//! stop, and are empty if they cannot be read in time.
+//! The names that somebody may have meant. They come only from the workspaces that the caller's role
+//! covers, and are empty if they cannot be read in time.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -53,6 +53,30 @@ impl ApprovalService {
         let store = self.store.of(caller);
         log_failure(timeout(SEARCH_TIMEOUT, workspace_ids(&store, namespace, &scope)).await)
             .unwrap_or_default()
+    }
+
+    /// What the caller may have meant by a workspace in a filter, among those that they may list.
+    /// Empty if that id is known.
+    pub async fn similar_workspace_ids(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        typed: &str,
+    ) -> Vec<String> {
+        let Some(scope) = caller.scope_for(Rpc::ListWorkspaces, namespace) else {
+            return Vec::new();
+        };
+        let store = self.store.of(caller);
+        let ids = timeout(SEARCH_TIMEOUT, workspace_ids(&store, namespace, &scope)).await;
+        let ids = log_failure(ids).unwrap_or_default();
+        if ids.contains(typed) || caller.check_again().is_err() {
+            return Vec::new();
+        }
+
+        match correct_workspace(typed, &ids) {
+            Some(id) => vec![id.to_owned()],
+            None => similar_names(typed, ids.iter().map(String::as_str)),
+        }
     }
 
     /// What the caller may have meant by a stop that matches nobody.

@@ -7,7 +7,10 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{stop::Stop, stop_visibility::StopFilter},
+    approval::{
+        stop::{Stop, StopEvent},
+        stop_visibility::StopFilter,
+    },
     error::Error,
 };
 use approval_engine::auth::{Caller, Scope};
@@ -78,13 +81,18 @@ impl StopVisibility {
 
     /// Whether a stop covers any workspace in the scope.
     pub(crate) fn overlaps(&self, stop: &Stop) -> bool {
+        self.overlaps_workspace(&stop.workspace_id)
+    }
+
+    /// Like [`Self::overlaps`], for a stop of this workspace.
+    pub(super) fn overlaps_workspace(&self, stopped: &WorkspaceId) -> bool {
         let Some(scope) = &self.scope else { return false };
-        self.filter.matches(&stop.workspace_id, scope.covers(self.path(stop)))
+        self.filter.matches(stopped, scope.covers(self.path(stopped)))
     }
 
     /// Empty unless the stopped workspace is in one of the scope's subtrees.
-    fn path(&self, stop: &Stop) -> &[WorkspaceId] {
-        match self.within.get(&stop.workspace_id) {
+    fn path(&self, stopped: &WorkspaceId) -> &[WorkspaceId] {
+        match self.within.get(stopped) {
             Some(path) => path,
             None => &[],
         }
@@ -92,19 +100,46 @@ impl StopVisibility {
 
     /// A stop as the caller sees it.
     pub(crate) fn view(&self, stop: &Stop) -> Option<proto::Stop> {
+        self.view_with_end(stop, None)
+    }
+
+    /// Like [`Self::view`], with the event that resumed the stop.
+    pub(super) fn view_with_end(
+        &self,
+        stop: &Stop,
+        end: Option<&StopEvent>,
+    ) -> Option<proto::Stop> {
         if !self.overlaps(stop) {
             return None;
         }
 
-        let event = stop.event().redacted(self.path(stop), self.scope.as_ref()?.roots());
+        let path = self.path(&stop.workspace_id);
+        let roots = self.scope.as_ref()?.roots();
         Some(proto::Stop {
-            reason: event.reason.to_string(),
+            reason: stop.event().redacted(path, roots).reason.to_string(),
+            resumption: end.map(|end| resumption(stop, &end.redacted(path, roots))),
             workspace_unregistered: self
                 .unregistered
                 .as_ref()
                 .map(|ids| ids.contains(&stop.workspace_id)),
             ..convert::stop(stop)
         })
+    }
+}
+
+/// An erasure of a namespace reaches a stop's row before its last event, so the row decides.
+fn resumption(stop: &Stop, end: &StopEvent) -> proto::Resumption {
+    let time = Some(convert::timestamp(end.time));
+    if stop.is_erased() {
+        return proto::Resumption { time, erased: true, ..Default::default() };
+    }
+
+    proto::Resumption {
+        time,
+        resumed_by: end.actor.to_string(),
+        resumed_by_alias: end.actor_alias.as_ref().map(ToString::to_string).unwrap_or_default(),
+        reason: end.reason.to_string(),
+        erased: false,
     }
 }
 

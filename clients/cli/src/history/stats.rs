@@ -113,7 +113,7 @@ fn outcome_table(stats: &GetStatsResponse) -> Table<8> {
     table
 }
 
-fn use_table(stats: &GetStatsResponse) -> Table<7> {
+fn use_table(stats: &GetStatsResponse) -> Table<9> {
     let mut table = table_of_actions(USE_COLUMNS.map(label).into_iter().chain([MEDIAN_LABEL]));
     for action in &stats.actions {
         let figures = action.stats.unwrap_or_default();

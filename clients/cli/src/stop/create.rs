@@ -6,7 +6,7 @@ use approval_api::escape::quoted;
 use approval_client::proto::{ErrorReason, Stop as Stopped, StopRequest, StopResponse};
 use approval_core::approval::stop::EVERYWHERE;
 use approval_display::{
-    self as display, MATCHES_NOBODY, NOT_CHECKED, StopScope,
+    self as display, MATCHES_NOBODY, MISTYPED_REASON, NOT_CHECKED, StopScope,
     quorum::any_of,
     short_id,
     stop_input::{Intent, StopInput, only_name_read},
@@ -88,8 +88,9 @@ impl Stop {
         let id = stopped.stop.as_ref().map_or("", |stop| short_id(&stop.id));
         print_stderr(&format!(
             "What you typed matches nobody so far, so the corrected name was stopped too. The stop \
-             {id} covers the text as typed: {}.",
-            authority.describe(&input)
+             {id} covers the text as typed: {}. If that was a typo, run:\n{}",
+            authority.describe(&input),
+            authority.suggest(&format!("resume {id} --reason \"{MISTYPED_REASON}\""))
         ));
         reported
     }
@@ -129,7 +130,7 @@ async fn report(
     print_stderr(&display::stop_impact(stopped.cancelled_count, &stopped.warning));
     if let Some(name) = only_name_read(&stop.requester) {
         print_stderr(&format!(
-            "Nobody but {} is stopped. To stop several requesters, run the command once for each.",
+            "This stop covers only {}. To stop several requesters, run the command once for each.",
             quoted(&name)
         ));
     }

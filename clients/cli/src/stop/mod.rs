@@ -1,6 +1,6 @@
 //! `resume` and `stops`. The command `stop` is in `create`.
 
-use std::io;
+use std::{io, num::NonZeroUsize};
 
 use approval_api::escape::quoted;
 use approval_client::proto::{
@@ -22,6 +22,7 @@ use super::{
 };
 
 mod create;
+mod past;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -44,8 +45,19 @@ pub struct Resume {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approvalctl stops")]
+  approvalctl stops
+  approvalctl stops --resumed --limit 10
+  approvalctl stops --resumed --output json")]
 pub struct Stops {
+    /// List the past stops instead, with who resumed them and why, newest first
+    #[arg(long)]
+    resumed: bool,
+    /// Show at most this many past stops
+    #[arg(long, value_name = "NUMBER", default_value = "50", requires = "resumed")]
+    limit: NonZeroUsize,
+    /// Continue an earlier list of past stops, which printed this token
+    #[arg(long, value_name = "TOKEN", requires = "resumed")]
+    page_token: Option<String>,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -107,6 +119,11 @@ impl Stops {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+        if self.resumed {
+            let token = self.page_token.unwrap_or_default();
+            return past::print(&authority, output, self.limit.get(), token).await;
+        }
+
         let listed = authority.stops().await?;
         let text = match listed.stops.as_slice() {
             [] => format!("nothing is stopped {}\n", authority.in_namespace()),
@@ -150,16 +167,23 @@ impl Authority {
             ListStopsRequest { namespace: self.namespace.clone(), ..Default::default() };
         let mut all = ListStopsResponse::default();
         loop {
-            let page = self.read_large(request.clone(), async |channel, it| {
-                ApprovalServiceClient::new(channel).list_stops(it).await
-            });
-            let page = page.await?;
+            let page = self.page_of_stops(request.clone()).await?;
             all.stops.extend(page.stops);
             if page.next_page_token.is_empty() {
                 return Ok(all);
             }
             request.page_token = page.next_page_token;
         }
+    }
+
+    async fn page_of_stops(
+        &self,
+        request: ListStopsRequest,
+    ) -> Result<ListStopsResponse, CommandFailure> {
+        self.read_large(request, async |channel, it| {
+            ApprovalServiceClient::new(channel).list_stops(it).await
+        })
+        .await
     }
 
     /// The only active stop whose id has this prefix or suffix, if there is one.

@@ -89,10 +89,12 @@ class AsyncMethods(ABC):
         await self.call(build(proto.ResumeRequest, namespace=namespace, stop_id=stop_id, reason=reason))
 
     def list_stops(
-        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+        self, *, namespace: str = "default", resumed: bool = False, page_size: int = 0, page_token: str = ""
     ) -> AsyncListing[proto.Stop, proto.ListStopsResponse]:
         """Like `Gate.list_stops`."""
-        request = build(proto.ListStopsRequest, namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(
+            proto.ListStopsRequest, namespace=namespace, resumed=resumed, page_size=page_size, page_token=page_token
+        )
         return AsyncListing(self.call, request, lambda page: page.stops)
 
     async def get_policy(self) -> proto.GetPolicyResponse:

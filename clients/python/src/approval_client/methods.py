@@ -102,10 +102,14 @@ class Methods(ABC):
         self.call(build(proto.ResumeRequest, namespace=namespace, stop_id=stop_id, reason=reason))
 
     def list_stops(
-        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+        self, *, namespace: str = "default", resumed: bool = False, page_size: int = 0, page_token: str = ""
     ) -> Listing[proto.Stop, proto.ListStopsResponse]:
-        """The active stops, oldest first. A page has 50 by default, and at most 100."""
-        request = build(proto.ListStopsRequest, namespace=namespace, page_size=page_size, page_token=page_token)
+        """The active stops, oldest first. With `resumed`, the past stops instead, newest first. Each
+        of those has a `resumption`, unless the server is older than 0.3.0 and lists the active ones.
+        """
+        request = build(
+            proto.ListStopsRequest, namespace=namespace, resumed=resumed, page_size=page_size, page_token=page_token
+        )
         return Listing(self.call, request, lambda page: page.stops)
 
     def get_policy(self) -> proto.GetPolicyResponse:

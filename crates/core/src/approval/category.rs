@@ -56,10 +56,14 @@ pub enum Category {
     Used,
     /// Approved, and then expired, withdrawn, revoked or cancelled, except by a restore.
     NeverUsed,
+    /// Used, and reported as successful.
+    Succeeded,
     /// Used, and reported as failed.
     Failed,
     /// Used, and reported with an unknown result. Or approved, and then cancelled by a restore.
     Unknown,
+    /// Used, and no result was reported.
+    Unreported,
     /// Allowed by a budget, without a request.
     Allowed,
 }
@@ -95,7 +99,7 @@ impl Category {
             Self::WithdrawnUndecided => &[Withdrawn],
             Self::CancelledUndecided => &[Revoked, Cancelled],
             Self::Pending => &[Pending],
-            Self::Used | Self::Failed => &[Consumed],
+            Self::Used | Self::Succeeded | Self::Failed | Self::Unreported => &[Consumed],
             Self::Unknown => &[Consumed, Cancelled],
             Self::NeverUsed => &[Expired, Withdrawn, Revoked, Cancelled],
             Self::Allowed => &[],
@@ -115,6 +119,8 @@ impl Category {
                 Self::ExpiredUndecided | Self::WithdrawnUndecided | Self::CancelledUndecided => {
                     decide_time.is_none()
                 }
+                Self::Succeeded => result == Some(OperationResult::Succeeded),
+                Self::Unreported => result.is_none(),
                 Self::Failed => result == Some(OperationResult::Failed),
                 Self::Unknown if is_cancelled_by_restore => decide_time.is_some(),
                 Self::Unknown => result == Some(OperationResult::Unknown),
@@ -137,7 +143,7 @@ mod tests {
         for (state, is_decided, expected) in [
             (State::Pending, false, "requests pending"),
             (State::Approved, true, "requests decided approved"),
-            (State::Consumed, true, "requests decided approved used"),
+            (State::Consumed, true, "requests decided approved used unreported"),
             (State::Denied, true, "requests decided denied"),
             (State::Expired, true, "requests decided approved never-used"),
             (State::Withdrawn, true, "requests decided approved never-used"),
@@ -158,9 +164,9 @@ mod tests {
     }
 
     #[test]
-    fn result_adds_a_category_unless_it_is_a_success() {
+    fn result_adds_a_category() {
         for (result, expected) in [
-            (OperationResult::Succeeded, "requests decided approved used"),
+            (OperationResult::Succeeded, "requests decided approved used succeeded"),
             (OperationResult::Failed, "requests decided approved used failed"),
             (OperationResult::Unknown, "requests decided approved used unknown"),
         ] {

@@ -8,7 +8,7 @@ use super::{
     people::{Actor, People, comparable::contains_address},
     transition::Command,
 };
-pub use crate::model::stop::{EVERYWHERE, Stop, StopEvent, is_everywhere};
+pub use crate::model::stop::{ERASED_PRINCIPAL, EVERYWHERE, Stop, StopEvent, is_everywhere};
 use crate::{
     approval::people::target::{Target, significant_name},
     error::Error,

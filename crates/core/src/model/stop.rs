@@ -9,6 +9,9 @@ use super::actor::Person;
 /// The wildcard for all workspaces of a namespace.
 pub const EVERYWHERE: &str = "*";
 
+/// Replaces the creator and the requester of an erased stop.
+pub const ERASED_PRINCIPAL: &str = "erased:erased";
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {
     pub id: Uuid,
@@ -73,6 +76,11 @@ impl Stop {
 
     pub fn is_permanent(&self) -> bool {
         self.id == Self::PERMANENT_ID
+    }
+
+    /// Whether an erasure or retention has removed its names and its reason.
+    pub fn is_erased(&self) -> bool {
+        self.stopped_by.as_str() == ERASED_PRINCIPAL
     }
 
     /// The event that records the stop.

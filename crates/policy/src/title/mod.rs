@@ -36,6 +36,9 @@ const MAX_VALUE_CHARS: usize = 60;
 /// How many digits of a UUID a title shows beside the workspace's name.
 const SHORT_UUID_DIGITS: usize = 8;
 
+/// Words that only lead to a title's next value.
+const LINKING_WORDS: [&str; 9] = ["at", "for", "from", "in", "into", "of", "on", "the", "to"];
+
 /// How much of an operation a title shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
@@ -128,6 +131,18 @@ impl Title {
         self.placeholders().next().is_some()
     }
 
+    /// The words before its first value, unless the action's own name begins with them: "Remove
+    /// project" for `Remove project {workspace}`.
+    fn label(&self, action: &Action) -> Option<String> {
+        let lead = self.0.split(['{', ':', ',', '(']).next().unwrap_or_default();
+        let mut lead: Vec<&str> = lead.split_whitespace().collect();
+        while lead.pop_if(|word| LINKING_WORDS.contains(&*word)).is_some() {}
+
+        let label = lead.join(" ");
+        let own = words(action).to_lowercase();
+        if own.starts_with(&label.to_lowercase()) { None } else { Some(label) }
+    }
+
     /// The title's placeholders, except `{workspace}`.
     fn placeholders(&self) -> impl Iterator<Item = &str> {
         let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
@@ -193,7 +208,7 @@ impl Title {
 
 /// `w1 (Payments)`. The id comes first, because anyone who can rename a workspace chooses the name.
 pub fn workspace_label(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
-    if display_name.is_empty() || display_name == id {
+    if display_name.is_empty() || display_name.eq_ignore_ascii_case(id) {
         return name(id);
     }
     let id = short_uuid(id).map_or_else(|| name(id), |short| name(&short));
@@ -273,6 +288,12 @@ impl Policy {
     /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
         self.title_of(operation).render(operation, "", None, Style::PLAIN, Detail::Workspace)
+    }
+
+    /// What the title calls the action, so that a group's heading can agree with its rows. `None`
+    /// if the action's [`words`] do.
+    pub fn action_label(&self, operation: &Operation) -> Option<String> {
+        self.title_of(operation).label(&operation.action)
     }
 
     fn title_of(&self, operation: &Operation) -> Title {

@@ -80,6 +80,7 @@ mod create;
 mod for_tree_changes;
 pub mod list;
 mod matching;
+pub mod past;
 pub mod restore;
 
 pub(crate) const ALL: &str =

@@ -1,7 +1,7 @@
 //! Asks which workspace somebody means, if they have typed a display name in place of an id.
 
 use approval_display::workspace_names::NameMatch;
-use approval_service::rpc::workspace_names::Deleted;
+use approval_service::{proto::links::link, rpc::workspace_names::Deleted};
 use askama::Template;
 use axum::{
     http::{Method, StatusCode},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The field that says that the person has already chosen.
-const CHOSEN_FIELD: &str = "chosen";
+pub(super) const CHOSEN_FIELD: &str = "chosen";
 
 /// The workspace in a form or a query.
 #[derive(Default, Deserialize)]
@@ -63,19 +63,41 @@ pub(super) async fn page(
     workspace: &WorkspaceFields,
     raw: &RawFields,
 ) -> Option<Response> {
-    if !workspace.chosen.is_empty() {
+    let matches = matches(inbox, user, path, workspace).await;
+    if matches.is_empty() {
         return None;
+    }
+    Some(render_choice(user, method, path, workspace, raw, matches))
+}
+
+/// The workspaces that have the typed text as their name. Empty if the person has already chosen,
+/// or if the names cannot be read.
+pub(super) async fn matches(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    path: &str,
+    workspace: &WorkspaceFields,
+) -> Vec<NameMatch> {
+    if !workspace.chosen.is_empty() {
+        return Vec::new();
     }
 
     let typed = workspace.as_str();
     let shows_the_past = path.starts_with("/history") || path == "/insights";
     let deleted = if shows_the_past { Deleted::Included } else { Deleted::Excluded };
-    let matches =
-        inbox.service.workspaces_named(&user.caller, &user.namespace, typed, deleted).await.ok()?;
-    if matches.is_empty() {
-        return None;
-    }
+    let named = inbox.service.workspaces_named(&user.caller, &user.namespace, typed, deleted);
+    named.await.unwrap_or_default()
+}
 
+pub(super) fn render_choice(
+    user: &CurrentUser,
+    method: Method,
+    path: &str,
+    workspace: &WorkspaceFields,
+    raw: &RawFields,
+    matches: Vec<NameMatch>,
+) -> Response {
+    let typed = workspace.as_str();
     let title =
         if path.starts_with("/stop") { "Which workspace should stop?" } else { "Which workspace?" };
     let layout = user.layout(title, "");
@@ -86,5 +108,30 @@ pub(super) async fn page(
         .filter(|(name, _)| name != "workspace" && name != CHOSEN_FIELD)
         .collect();
     let page = ChooseWorkspacePage { layout, method, path, typed, other_fields, matches };
-    Some(render(StatusCode::OK, &page))
+    render(StatusCode::OK, &page)
+}
+
+/// For a page without results: the ids that resemble an unknown workspace, each with a link to the
+/// same page. `other_fields` are its remaining filters.
+pub(super) async fn similar(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    path: &str,
+    workspace: &WorkspaceFields,
+    other_fields: &[(&str, &str)],
+) -> Vec<(String, String)> {
+    let typed = workspace.as_str();
+    if typed.is_empty() {
+        return Vec::new();
+    }
+
+    let mut similar = Vec::new();
+    for id in inbox.service.similar_workspace_ids(&user.caller, &user.namespace, typed).await {
+        let mut fields = other_fields.to_vec();
+        fields.retain(|(name, value)| *name != "workspace" && !value.is_empty());
+        fields.push(("workspace", &id));
+        let href = link(path, &user.namespace, &fields);
+        similar.push((id, href));
+    }
+    similar
 }

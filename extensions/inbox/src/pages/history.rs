@@ -92,6 +92,10 @@ struct HistoryPage<'a> {
     with_pending: Option<String>,
     /// The link to a text search, if the words were looked up as an id.
     mentions: Option<String>,
+    /// The page with the active and the past stops.
+    stops: String,
+    /// See [`choose_workspace::similar`].
+    similar_workspaces: Vec<(String, String)>,
     days: Vec<Day>,
     retention_warning: Option<String>,
     /// How far back the search got, if it stopped before the page was full.
@@ -108,10 +112,12 @@ impl<'a> HistoryPage<'a> {
             namespace: user.namespace.to_string(),
             query,
             has_filters: query.history_fields().iter().any(|(name, _)| *name != "words"),
-            results: result_filter::options(),
+            results: result_filter::offered(&query.state),
             filters: Filters::new(query, user.caller.policy(), listed),
             problem: None,
             with_pending: None,
+            stops: link("/stops", &user.namespace, &[]),
+            similar_workspaces: Vec::new(),
             mentions: None,
             days: Vec::new(),
             retention_warning: None,
@@ -129,6 +135,10 @@ impl<'a> HistoryPage<'a> {
             Ok(_) => "Only one of the most frequent operations".to_owned(),
             Err(_) => format!("Only commands that match {}", quoted(&self.query.topic)),
         }
+    }
+
+    fn stop_label(&self) -> String {
+        format!("Only what the stop {} cancelled", quoted(short_id(&self.query.stop)))
     }
 
     fn oldest_label(&self) -> String {
@@ -211,9 +221,19 @@ async fn render_page(
     let rows = history_rows(inbox, user, &found).await?;
 
     let deleted_until = if has_period || found.rest.is_none() { found.deleted_until } else { None };
+    let similar_workspaces = if rows.is_empty() {
+        let fields = query.history_fields();
+        choose_workspace::similar(inbox, user, "/history", &query.workspace, &fields).await
+    } else {
+        Vec::new()
+    };
+
     let page = HistoryPage {
+        similar_workspaces,
         with_pending: match query.state.as_str() {
-            "" => Some(link_with(user, query, "state", result_filter::ALL)),
+            "" if query.stop.is_empty() => {
+                Some(link_with(user, query, "state", result_filter::ALL))
+            }
             _ => None,
         },
         mentions: mentions_link(user, query, &rows),

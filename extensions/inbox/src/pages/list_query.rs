@@ -10,7 +10,7 @@ use approval_service::{
 };
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use serde::Deserialize;
-use uuid::Uuid;
+use uuid::{Uuid, fmt::Hyphenated};
 
 use super::{choose_workspace::WorkspaceFields, result_filter::ResultFilter};
 use crate::{form::Trimmed, history_query::HistoryQuery};
@@ -39,12 +39,13 @@ pub(crate) struct ListQuery {
     pub(super) until: Trimmed,
     /// The list starts below this id.
     before: Trimmed,
-    /// The value of a [`ResultFilter`]. Only the history uses this field and the next three.
+    /// The value of a [`ResultFilter`]. Only the history uses this field and the next four.
     pub(super) state: Trimmed,
     /// If it is set, the days apply only to the time of the request.
     pub(super) requested: Trimmed,
     /// See [`HistoryQuery`].
     pub(super) topic: Trimmed,
+    pub(super) stop: Trimmed,
     pub(super) oldest: Trimmed,
     /// The requester's principal. Only the pending list uses it.
     requester: Trimmed,
@@ -83,9 +84,20 @@ impl ListQuery {
         let (search, before) = self.search(Vec::new())?;
         let search = ApprovalQuery { is_by_request_time: !self.requested.is_empty(), ..search };
 
+        let stop =
+            optional("stop", &self.stop, |id| Uuid::try_parse(id).map_err(|_| "must be an id"))?;
+        // With this state, the store skips most rows without reading their contexts.
+        let result = match result {
+            ResultFilter::AllButPending | ResultFilter::All if stop.is_some() => {
+                ResultFilter::State(State::Cancelled)
+            }
+            result => result,
+        };
+
         Ok(HistoryQuery {
             filters: result.apply(search),
-            words: self.words.to_string(),
+            words: self.search_terms(),
+            stop,
             topic: self.topic.to_string(),
             before,
             oldest: optional("end of the list", &self.oldest, record_id)?,
@@ -106,6 +118,12 @@ impl ListQuery {
         }
         fields.push(("page", &number));
         link("/", namespace, &fields)
+    }
+
+    /// The words, with the request's id in place of each link to a request.
+    pub(super) fn search_terms(&self) -> String {
+        let terms = self.words.split_whitespace().map(|word| linked_id(word).unwrap_or(word));
+        terms.collect::<Vec<_>>().join(" ")
     }
 
     pub(super) fn matches_requester(&self, approval: &Approval) -> bool {
@@ -138,6 +156,7 @@ impl ListQuery {
         fields.extend(self.workspace.link_fields());
         fields.push(("requested", &self.requested));
         fields.push(("topic", &self.topic));
+        fields.push(("stop", &self.stop));
         fields.push(("oldest", &self.oldest));
         fields.retain(|(_, value)| !value.is_empty());
         fields
@@ -174,6 +193,12 @@ pub(super) fn optional<'a, T, E: Display>(
         return Ok(None);
     }
     parse(value).map(Some).map_err(|why| InvalidFilter(format!("The {label} {why}.")))
+}
+
+/// The id in a link to a request's page, whatever surrounds it.
+fn linked_id(word: &str) -> Option<&str> {
+    let (_, rest) = word.split_once("/approvals/")?;
+    rest.get(..Hyphenated::LENGTH).filter(|id| Uuid::try_parse(id).is_ok())
 }
 
 fn record_id(text: &str) -> Result<Uuid, &'static str> {

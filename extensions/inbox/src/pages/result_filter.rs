@@ -17,40 +17,55 @@ pub(super) enum ResultFilter {
 
 /// An option's value in a query, and its label.
 pub(super) struct ResultOption {
-    filter: ResultFilter,
     pub(super) value: &'static str,
     pub(super) label: &'static str,
-}
-
-/// The options, below their headings.
-pub(super) fn options() -> Vec<(&'static str, Vec<ResultOption>)> {
-    let any = vec![
-        ResultOption { filter: ResultFilter::AllButPending, value: "", label: "All but pending" },
-        ResultOption { filter: ResultFilter::All, value: ALL, label: "All, including pending" },
-    ];
-    let counted = Category::ALL.iter().map(|&category| ResultOption {
-        filter: ResultFilter::Counted(category),
-        value: value_of(category),
-        label: stats::label(category),
-    });
-    let states = STATES.map(|(state, label)| ResultOption {
-        filter: ResultFilter::State(state),
-        value: state.as_str(),
-        label,
-    });
-    vec![("Any", any), ("As Insights counts them", counted.collect()), ("By state", states.into())]
 }
 
 /// The value of [`ResultFilter::All`].
 pub(super) const ALL: &str = "ALL";
 
-const STATES: [(State, &str); 5] = [
-    (State::Approved, "Approved, not used yet"),
-    (State::Expired, "Expired, approved or not"),
-    (State::Withdrawn, "Withdrawn, approved or not"),
-    (State::Revoked, "Revoked, approved or not"),
-    (State::Cancelled, "Stopped or cancelled, approved or not"),
+/// The filters that the form offers, below their headings.
+const OFFERED: [(&str, &[ResultFilter]); 4] = [
+    ("Any", &[ResultFilter::AllButPending, ResultFilter::All]),
+    ("Open", &[ResultFilter::Counted(Category::Pending), ResultFilter::State(State::Approved)]),
+    (
+        "Allowed to run",
+        &[
+            ResultFilter::Counted(Category::Used),
+            ResultFilter::Counted(Category::Succeeded),
+            ResultFilter::Counted(Category::Failed),
+            ResultFilter::Counted(Category::Unknown),
+            ResultFilter::Counted(Category::Unreported),
+            ResultFilter::Counted(Category::Allowed),
+        ],
+    ),
+    (
+        "Closed",
+        &[
+            ResultFilter::Counted(Category::Denied),
+            ResultFilter::State(State::Expired),
+            ResultFilter::State(State::Withdrawn),
+            ResultFilter::State(State::Revoked),
+            ResultFilter::State(State::Cancelled),
+        ],
+    ),
 ];
+
+/// The options, below their headings. The other figures of Insights nearly repeat these, so one of
+/// them appears only while a link has `chosen` it.
+pub(super) fn offered(chosen: &str) -> Vec<(&'static str, Vec<ResultOption>)> {
+    let mut groups = Vec::new();
+    for (heading, filters) in OFFERED {
+        groups.push((heading, filters.iter().map(|filter| filter.option()).collect()));
+    }
+
+    if let Some(filter) = ResultFilter::parse(chosen)
+        && !OFFERED.iter().any(|(_, filters)| filters.contains(&filter))
+    {
+        groups.push(("As Insights counts them", vec![filter.option()]));
+    }
+    groups
+}
 
 /// A category's value in a query. If it is the same as a state, it has that state's name.
 pub(super) fn value_of(category: Category) -> &'static str {
@@ -65,16 +80,42 @@ pub(super) fn value_of(category: Category) -> &'static str {
         Category::Pending => State::Pending.as_str(),
         Category::Used => State::Consumed.as_str(),
         Category::NeverUsed => "NEVER_USED",
+        Category::Succeeded => "SUCCEEDED",
+        Category::Unreported => "RESULT_UNREPORTED",
         Category::Failed => "FAILED",
         Category::Unknown => "RESULT_UNKNOWN",
         Category::Allowed => BudgetUseEvent::TYPE_NAME,
     }
 }
 
+fn state_label(state: State) -> &'static str {
+    match state {
+        State::Pending => stats::label(Category::Pending),
+        State::Denied => stats::label(Category::Denied),
+        State::Consumed => stats::label(Category::Used),
+        State::Approved => "Approved, not used yet",
+        State::Expired => "Expired",
+        State::Withdrawn => "Withdrawn",
+        State::Revoked => "Revoked",
+        State::Cancelled => "Stopped or cancelled",
+    }
+}
+
 impl ResultFilter {
     pub(super) fn parse(value: &str) -> Option<Self> {
-        let mut all = options().into_iter().flat_map(|(_, options)| options);
-        all.find(|option| option.value == value).map(|option| option.filter)
+        let offered = OFFERED.into_iter().flat_map(|(_, filters)| filters.iter().copied());
+        let counted = Category::ALL.iter().copied().map(Self::Counted);
+        offered.chain(counted).find(|filter| filter.option().value == value)
+    }
+
+    fn option(self) -> ResultOption {
+        let (value, label) = match self {
+            Self::AllButPending => ("", "All but pending"),
+            Self::All => (ALL, "All, including pending"),
+            Self::Counted(category) => (value_of(category), stats::label(category)),
+            Self::State(state) => (state.as_str(), state_label(state)),
+        };
+        ResultOption { value, label }
     }
 
     /// Replaces the parts of a query that select by result.

@@ -59,6 +59,8 @@ struct InsightsPage {
     workspace_label: Option<Html>,
     /// Why the form cannot be applied.
     problem: Option<String>,
+    /// See [`choose_workspace::similar`].
+    similar_workspaces: Vec<(String, String)>,
     /// The days, the link, and whether it is the current period.
     presets: Vec<(i32, String, bool)>,
     period: String,
@@ -159,6 +161,13 @@ async fn render_page(
 
     let names = inbox.service.workspace_names(&user.caller, &user.namespace, &[workspace]).await?;
 
+    let similar_workspaces = if stats.actions.is_empty() {
+        let days = [("from", query.from.as_str()), ("to", query.to.as_str())];
+        choose_workspace::similar(inbox, user, "/insights", &query.workspace, &days).await
+    } else {
+        Vec::new()
+    };
+
     let hints = stats
         .actions
         .iter()
@@ -173,6 +182,7 @@ async fn render_page(
             id => Some(text::sentence(&text::workspace(id, names.get(id)))),
         },
         problem: None,
+        similar_workspaces,
         presets: presets(user, workspace, figures.first_day(), figures.last_day()),
         period: stats::period(&stats),
         warnings: stats::warnings(&stats),

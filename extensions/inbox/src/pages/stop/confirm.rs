@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{
     CONFIRM_PATH,
-    advice::Advice,
+    advice::{Advice, preview_link},
     link_to_stops,
     preview::{self, Preview, in_each_root},
     refusal, status, stoppable_roots, workspace_labels,
@@ -26,7 +26,7 @@ use crate::{
     Inbox,
     auth::current_user::CurrentUser,
     form::{NamespaceField, Posted, Query, RawFields, Trimmed},
-    pages::choose_workspace::{self, WorkspaceFields},
+    pages::choose_workspace::{self, CHOSEN_FIELD, WorkspaceFields},
     view::{
         layout::{Layout, Problem, redirect, render},
         list::row::Row,
@@ -106,10 +106,21 @@ struct ConfirmForm {
     impact: String,
     is_unchecked: bool,
     is_stopped: bool,
+    /// Whether the person could not resume it, because it may apply to them.
+    is_own: bool,
+    /// Set if the person typed the workspace's display name.
+    name_as_id: Option<NameAsId>,
     may_have_hooks: bool,
     /// A few of the approvals that it closes.
     examples: Vec<Row>,
     has_unlisted: bool,
+}
+
+/// The way to stop a display name as it was typed, because an unregistered workspace can have that
+/// id.
+struct NameAsId {
+    typed: String,
+    link: String,
 }
 
 pub(crate) async fn page(
@@ -117,12 +128,6 @@ pub(crate) async fn page(
     user: CurrentUser,
     Query { query, raw }: Query<PreviewQuery>,
 ) -> Response {
-    if let Some(page) =
-        choose_workspace::page(&inbox, &user, Method::GET, CONFIRM_PATH, &query.workspace, &raw)
-            .await
-    {
-        return page;
-    }
     if let Some(problem) = missing_name(&raw) {
         let advice = Advice::for_everybody(&user, problem);
         return render_page(&user, "This would stop nobody".to_owned(), Some(advice), None, None);
@@ -130,7 +135,37 @@ pub(crate) async fn page(
 
     let workspace = raw.values("workspace").concat();
     let typed = StopInput { workspace, requester: query.requester };
-    render_preview(&inbox, &user, typed, "", None).await
+    let matches = choose_workspace::matches(&inbox, &user, CONFIRM_PATH, &query.workspace).await;
+    match matches.as_slice() {
+        [] => render_preview(&inbox, &user, typed, None, "", None).await,
+        [only] if !may_be_an_id(&inbox, &user, query.workspace.as_str()).await => {
+            let name_as_id = NameAsId {
+                link: format!("{}&{CHOSEN_FIELD}=yes", preview_link(&user, &typed)),
+                typed: typed.workspace,
+            };
+            let input = StopInput { workspace: only.id.clone(), requester: typed.requester };
+            render_preview(&inbox, &user, input, Some(name_as_id), "", None).await
+        }
+        _ => choose_workspace::render_choice(
+            &user,
+            Method::GET,
+            CONFIRM_PATH,
+            &query.workspace,
+            &raw,
+            matches,
+        ),
+    }
+}
+
+/// Whether a display name may also be the id of an unregistered workspace with recent requests.
+/// Whoever can rename a workspace could otherwise divert the stop of that one.
+async fn may_be_an_id(inbox: &Inbox, user: &CurrentUser, name: &str) -> bool {
+    let input = StopInput { workspace: name.to_owned(), requester: String::new() };
+    let Ok(stops) = preview::parse(user, &[input]) else { return false };
+    match inbox.service.preview_impact(&user.caller, stops).await {
+        Ok((impact, _)) => !impact.matched.is_nobody(),
+        Err(error) => error != Error::NotAnApprover,
+    }
 }
 
 /// A field that was meant for one name must never stand for all.
@@ -162,7 +197,7 @@ pub(crate) async fn stop(
             grpc_status::message(&error)
         ),
     };
-    Ok(render_preview(&inbox, &user, form.typed(), &form.reason, Some(notice)).await)
+    Ok(render_preview(&inbox, &user, form.typed(), None, &form.reason, Some(notice)).await)
 }
 
 /// Adds the id of each stop to `ids`, until one fails.
@@ -183,6 +218,7 @@ async fn render_preview(
     inbox: &Inbox,
     user: &CurrentUser,
     typed: StopInput,
+    name_as_id: Option<NameAsId>,
     reason: &str,
     notice: Option<String>,
 ) -> Response {
@@ -199,7 +235,8 @@ async fn render_preview(
     };
 
     let advice = preview.advice.take();
-    let form = confirm_form(inbox, user, typed, preview, reason).await;
+    let form =
+        ConfirmForm { name_as_id, ..confirm_form(inbox, user, typed, preview, reason).await };
     let heading = match advice {
         Some(_) => format!("This {}: {}", display::MATCHES_NOBODY, form.target),
         None => format!("Stop {}?", form.target),
@@ -271,6 +308,8 @@ async fn confirm_form(
         impact: display::stop_impact(impact.cancelled, ""),
         is_unchecked: impact.matched == StopMatch::Unchecked && input != StopInput::default(),
         is_stopped,
+        is_own: impact.bars_caller,
+        name_as_id: None,
         may_have_hooks: may_have_hooks(user.caller.policy()),
         has_unlisted: impact.cancelled.is_some_and(|count| count as usize > examples.len()),
         examples,

@@ -1,4 +1,4 @@
-//! All active stops, with their complete reasons.
+//! All active stops with their complete reasons, and then the past ones.
 
 use std::sync::Arc;
 
@@ -9,7 +9,11 @@ use axum::{extract::State, http::StatusCode, response::Response};
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{MAX_STOPS_PER_PAGE, link_to_stops, resume, runs};
+use super::{
+    MAX_STOPS_PER_PAGE, link_to_stops,
+    past::{PastStops, cancelled_link},
+    resume, runs,
+};
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
@@ -23,8 +27,10 @@ use crate::{
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StopsQuery {
-    /// How many stops the earlier pages have.
+    /// How many active stops the earlier pages have.
     skip: Trimmed,
+    /// The page token of older past stops.
+    older: Trimmed,
 }
 
 #[derive(Template)]
@@ -34,6 +40,14 @@ struct StopsPage {
     changes: String,
     /// See [`in_namespace`].
     place: String,
+    /// `None` on a page of older past stops.
+    active: Option<ActiveStops>,
+    /// `None` on a later page of active stops.
+    past: Option<PastStops>,
+    first_page: String,
+}
+
+struct ActiveStops {
     entries: Vec<Entry>,
     next: Option<String>,
 }
@@ -42,6 +56,7 @@ struct Entry {
     line: StopLine,
     /// The link to the page that resumes it, or why the person may not.
     resume: Result<String, &'static str>,
+    cancelled: String,
     runs: String,
 }
 
@@ -50,13 +65,36 @@ pub(crate) async fn page(
     user: CurrentUser,
     Query { query, .. }: Query<StopsQuery>,
 ) -> Result<Response, Problem> {
-    let page = read(&inbox, &user, query.skip.parse().unwrap_or(0)).await;
+    let page = read(&inbox, &user, &query).await;
     Ok(render(StatusCode::OK, &page.map_err(|error| user.problem(&error))?))
 }
 
-async fn read(inbox: &Inbox, user: &CurrentUser, skip: usize) -> Result<StopsPage, Error> {
+async fn read(inbox: &Inbox, user: &CurrentUser, query: &StopsQuery) -> Result<StopsPage, Error> {
     let CurrentUser { caller, namespace, .. } = user;
     caller.scope_for(Rpc::ListStops, namespace).ok_or(Error::RoleMissing)?;
+
+    let skip = query.skip.parse().unwrap_or(0);
+    let active = match query.older.as_str() {
+        "" => Some(read_active(inbox, user, skip).await?),
+        _ => None,
+    };
+    let past = match skip {
+        0 => Some(PastStops::read(inbox, user, &query.older).await?),
+        _ => None,
+    };
+
+    Ok(StopsPage {
+        layout: user.layout("Stops", ""),
+        changes: link("/changes", namespace, &[]),
+        place: in_namespace(caller, namespace),
+        active,
+        past,
+        first_page: link("/stops", namespace, &[]),
+    })
+}
+
+async fn read_active(inbox: &Inbox, user: &CurrentUser, skip: usize) -> Result<ActiveStops, Error> {
+    let CurrentUser { caller, namespace, .. } = user;
     let active = inbox.active_stops(caller, namespace).await;
     let listed = active.iter().skip(skip).take(MAX_STOPS_PER_PAGE);
     let ids: Vec<Uuid> = listed.filter_map(|stop| stop.id.parse().ok()).collect();
@@ -69,6 +107,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, skip: usize) -> Result<StopsPag
     let lines = inbox.stop_lines(caller, namespace, stops).await;
 
     let entries = details.iter().zip(lines).map(|(details, line)| Entry {
+        cancelled: cancelled_link(namespace, &line),
         line,
         resume: match resume::obstacle(details) {
             Some(why) => Err(why),
@@ -76,12 +115,12 @@ async fn read(inbox: &Inbox, user: &CurrentUser, skip: usize) -> Result<StopsPag
         },
         runs: link_to_stops(runs::PATH, namespace, &[details.id]),
     });
+    let mut entries: Vec<Entry> = entries.collect();
+    entries.sort_by_key(|entry| entry.line.matches_nobody);
+
     let end = skip.saturating_add(MAX_STOPS_PER_PAGE);
-    Ok(StopsPage {
-        layout: user.layout("Active stops", ""),
-        changes: link("/changes", namespace, &[]),
-        place: in_namespace(caller, namespace),
-        entries: entries.collect(),
+    Ok(ActiveStops {
+        entries,
         next: (end < active.len())
             .then(|| link("/stops", namespace, &[("skip", &end.to_string())])),
     })

@@ -6,7 +6,7 @@
 //! | [`confirm`] | `/stop/check` | the preview, with the only button that stops |
 //! | [`result`] | `/stopped` | what was stopped |
 //! | [`runs`] | `/stop/runs` | what ran in the hour before |
-//! | [`list`] | `/stops` | all active stops |
+//! | [`list`] | `/stops` | the active stops, and the [`past`] ones |
 //! | [`resume`] | `/resume` | one stop, with the only button that resumes |
 //!
 //! A page's address says what it is about, and its form has no choice but the reason. So Back, a
@@ -34,6 +34,7 @@ mod advice;
 pub(crate) mod choose;
 pub(crate) mod confirm;
 pub(crate) mod list;
+mod past;
 mod preview;
 pub(crate) mod result;
 pub(crate) mod resume;

@@ -10,7 +10,10 @@ use axum::{extract::State, http::StatusCode, response::Response};
 use serde::de::IgnoredAny;
 use uuid::Uuid;
 
-use super::{advice::Advice, link_to_stops, runs, stop_ids};
+use super::{
+    advice::{Advice, Choice},
+    link_to_stops, resume, runs, stop_ids,
+};
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
@@ -32,6 +35,8 @@ struct ResultPage {
     /// Set if none of the active stops matches anybody.
     advice: Option<Advice>,
     paragraphs: Vec<String>,
+    /// The links that resume the stops of a mistyped name, if the person may.
+    resume_links: Vec<Choice>,
     may_have_hooks: bool,
     runs: String,
 }
@@ -50,8 +55,7 @@ pub(crate) async fn page(
 async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultPage, Error> {
     let CurrentUser { caller, namespace, .. } = user;
     let details = inbox.service.stop_details(caller, namespace, ids).await?;
-    let states: Vec<bool> = details.iter().map(|one| one.is_active).collect();
-    let stops = details.into_iter().map(|one| one.stop).collect();
+    let stops = details.iter().map(|one| one.stop.clone()).collect();
     let lines = inbox.stop_lines(caller, namespace, stops).await;
     let first = &lines.first().ok_or(Error::StopNotFound)?.stop;
 
@@ -62,11 +66,18 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
     let mut stopped = Vec::new();
     let mut unmatched = Vec::new();
     let mut resumed = Vec::new();
-    for (line, is_active) in lines.iter().zip(states) {
-        if !is_active {
+    let mut resume_links = Vec::new();
+    for (line, details) in lines.iter().zip(&details) {
+        if !details.is_active {
             resumed.push(line);
         } else if line.matches_nobody || impact.matched.is_nobody() {
             unmatched.push(line);
+            if resume::obstacle(details).is_none() {
+                resume_links.push(Choice {
+                    label: format!("Mistyped? Resume {}…", line.target),
+                    link: resume::link_to(namespace, details.id),
+                });
+            }
         } else {
             stopped.push(line);
         }
@@ -121,6 +132,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
         heading,
         advice,
         paragraphs,
+        resume_links: if stopped.is_empty() { Vec::new() } else { resume_links },
         may_have_hooks: super::confirm::may_have_hooks(caller.policy()),
         runs: link_to_stops(runs::PATH, namespace, ids),
     })

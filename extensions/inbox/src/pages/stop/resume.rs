@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use approval_api::names::Namespace;
 use approval_core::{approval::stop::Stop, error::Error};
+use approval_display::MISTYPED_REASON;
 use approval_service::{
     extension::auth::Caller,
     proto::{fields::FieldParser, links::link},
@@ -15,7 +16,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{link_to_stops, problem, refusal, status};
+use super::{link_to_stops, past::PastStop, problem, refusal, status};
 use crate::{
     Inbox,
     auth::{current_user::CurrentUser, links::login_again_path},
@@ -54,11 +55,14 @@ struct ResumePage {
     heading: String,
     line: StopLine,
     is_active: bool,
+    past: Option<PastStop>,
     /// Why the person may not resume it.
     obstacle: Option<&'static str>,
     /// The other active stops, for a [`text::sentence`].
     remains: String,
     reason: String,
+    /// What the field has until the person types a reason. May be empty.
+    prepared_reason: &'static str,
     /// The link that signs the person in again, if resuming needs that.
     login: Option<String>,
     /// Whether the button opens the passkey prompt.
@@ -167,6 +171,8 @@ async fn render_page(
         layout: user.layout(text::plain(&heading), ""),
         changes: link("/changes", namespace, &[]),
         remains: other_stops(inbox, user, &line.stop.id).await,
+        prepared_reason: if is_mistyped(inbox, user, &line).await { MISTYPED_REASON } else { "" },
+        past: PastStop::new(namespace, line.clone()),
         notice,
         heading,
         line,
@@ -177,6 +183,25 @@ async fn render_page(
         needs_passkey: must_confirm && user.has_passkey(),
     };
     Ok(render(status(page.notice.as_deref()), &page))
+}
+
+/// Whether a stop matches nobody, while one with the same creator and reason does. That is how a
+/// corrected name is stopped.
+async fn is_mistyped(inbox: &Inbox, user: &CurrentUser, line: &StopLine) -> bool {
+    if !line.matches_nobody {
+        return false;
+    }
+
+    let mut stops = inbox.active_stops(&user.caller, &user.namespace).await;
+    // The cache cuts reasons, so both must come from it.
+    let Some(own) = stops.iter().find(|stop| stop.id == line.stop.id).cloned() else {
+        return false;
+    };
+    stops.retain(|stop| stop.stopped_by == own.stopped_by && stop.reason == own.reason);
+    stops.truncate(MAX_NAMED_STOPS);
+
+    let lines = inbox.stop_lines(&user.caller, &user.namespace, stops).await;
+    lines.iter().any(|other| !other.matches_nobody && !other.is_unchecked)
 }
 
 /// Another stop may cover the same operations, so the page says which remain.

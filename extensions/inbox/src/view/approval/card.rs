@@ -41,6 +41,8 @@ pub(crate) struct Card {
     pub(crate) is_pending: bool,
     /// Whether it is approved, but the gate would not use it now.
     pub(crate) is_unusable: bool,
+    /// The end of a denial's cooldown, after the words that introduce it.
+    pub(crate) cooldown: Option<(&'static str, ProtoTimestamp)>,
     /// The remaining time, if it is short.
     pub(crate) expiry_warning: Option<String>,
     pub(crate) buttons: Buttons,
@@ -66,6 +68,14 @@ impl Card {
             None
         };
 
+        let cooldown = display::cooldown_end(&summary).map(|end| {
+            if end.seconds > now.as_second() {
+                ("The same operation is refused until", end)
+            } else {
+                ("The same operation was refused until", end)
+            }
+        });
+
         Self {
             id: summary.id.clone(),
             hash: summary.request_hash.clone(),
@@ -76,6 +86,7 @@ impl Card {
             summary,
             is_pending,
             is_unusable,
+            cooldown,
             expiry_warning,
             buttons,
         }
