@@ -18,7 +18,7 @@ use super::{
 };
 
 /// For each request, the parameter that best tells apart the requests with its title, on one line:
-/// `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or if the
+/// `role: admin (2 more differences)`. Empty if the title is unique, if the operations are the same, or if the
 /// approval was erased. A differing workspace id always wins, because a title can shorten that id.
 ///
 /// `isolate` wraps each piece of the requester's text, which is already escaped.
@@ -55,9 +55,11 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
     let other_fields = differing.remove_entry(OTHER_FIELDS);
     let best = best_field(&differing, all.len()).and_then(|name| differing.remove_entry(name));
     let more = match differing.len() {
-        count if best.is_some() && other_fields.is_some() => format!(" (+{} or more)", count + 1),
+        count if best.is_some() && other_fields.is_some() => {
+            format!(" (at least {})", other_differences(count + 1))
+        }
         0 => String::new(),
-        count => format!(" (+{count} more)"),
+        count => format!(" ({})", other_differences(count)),
     };
     let Some((name, column)) = best.or(other_fields) else { return Vec::new() };
     let label = match name {
@@ -70,7 +72,7 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
         texts.push(if fields.contains_key(OTHER_FIELDS) {
             "too many fields to compare".to_owned()
         } else {
-            format!("no {label}{more}")
+            format!("missing {label}{more}")
         });
     }
     for ((operation, _), value) in column.iter().zip(excerpts(&column)) {
@@ -79,8 +81,12 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
     texts
 }
 
+fn other_differences(count: usize) -> String {
+    if count == 1 { "1 more difference".to_owned() } else { format!("{count} more differences") }
+}
+
 /// The field that leaves the fewest operations looking alike. Among equals, it is the one that most
-/// operations have, because a value says more than "no dry_run".
+/// operations have, because a value says more than "missing dry_run".
 fn best_field<'a>(differing: &BTreeMap<&'a str, Column<'_>>, operations: usize) -> Option<&'a str> {
     if differing.contains_key(WORKSPACE_FIELD) {
         return Some(WORKSPACE_FIELD);
@@ -196,7 +202,7 @@ mod tests {
             [request("a", "reader"), request("b", "x"), erased, request("a", "admin\u{1b}")];
         assert_eq!(of(&items), ["role: reader", "", "", "role: admin\\u{1b}"]);
         assert_eq!(with_one_title([json!({ "a": 1 }), json!({ "a": 1 })]), ["", ""]);
-        assert_eq!(with_one_title([json!({ "a": 1 }), json!({})]), ["a: 1", "no a"]);
+        assert_eq!(with_one_title([json!({ "a": 1 }), json!({})]), ["a: 1", "missing a"]);
     }
 
     #[test]
@@ -207,13 +213,23 @@ mod tests {
             json!({ "dry_run": true, "table": "c" }),
         ]);
 
-        assert_eq!(texts, ["table: a (+1 more)", "table: b (+1 more)", "table: c (+1 more)"]);
+        assert_eq!(
+            texts,
+            [
+                "table: a (1 more difference)",
+                "table: b (1 more difference)",
+                "table: c (1 more difference)"
+            ]
+        );
     }
 
     #[test]
     fn field_that_all_requests_have_wins_a_tie() {
         let contexts = [json!({ "table": "a" }), json!({ "dry_run": true, "table": "b" })];
-        assert_eq!(with_one_title(contexts), ["table: a (+1 more)", "table: b (+1 more)"]);
+        assert_eq!(
+            with_one_title(contexts),
+            ["table: a (1 more difference)", "table: b (1 more difference)"]
+        );
     }
 
     #[test]
@@ -223,13 +239,16 @@ mod tests {
             (approval, json!({ "table": table }))
         });
 
-        assert_eq!(of(&requests)[2], "workspace id: w2 (+1 more)");
+        assert_eq!(of(&requests)[2], "workspace id: w2 (1 more difference)");
     }
 
     #[test]
     fn harmless_first_difference_does_not_hide_that_there_are_others() {
         let contexts = [json!({ "a": 1, "role": "reader" }), json!({ "a": 2, "role": "admin" })];
-        assert_eq!(with_one_title(contexts), ["a: 1 (+1 more)", "a: 2 (+1 more)"]);
+        assert_eq!(
+            with_one_title(contexts),
+            ["a: 1 (1 more difference)", "a: 2 (1 more difference)"]
+        );
     }
 
     #[test]
@@ -262,7 +281,7 @@ mod tests {
         let contexts = ["reader", "admin"].map(|role| json!({ "b": padding, "role": role }));
         assert_eq!(with_one_title(contexts)[1], r#"(other fields): {role:"admin"}"#);
         let contexts = [1, 2].map(|n| json!({ "a": n, "b": padding, "c": n, "d": n }));
-        assert_eq!(with_one_title(contexts)[1], "a: 2 (+1 or more)");
+        assert_eq!(with_one_title(contexts)[1], "a: 2 (at least 1 more difference)");
         let contexts = [json!({ "b": padding, "~force": true }), json!({ "~force": false })];
         assert_eq!(with_one_title(contexts)[0], "too many fields to compare");
     }

@@ -31,7 +31,7 @@ pub fn clauses(approval: &Approval) -> String {
     clauses.join(", ")
 }
 
-/// The quorum's progress for a row of a list: `1 of 3 · needs dba, leads`. Empty whenever
+/// The quorum's progress for a row of a list: `1 of 3 approvals · needs dba, leads`. Empty whenever
 /// [`sentences`] is.
 pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
     let Some(hints) = hints_if_waiting(approval) else {
@@ -46,8 +46,8 @@ pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
 
     match (given_and_needed(approval), groups.as_str()) {
         ((_, ..2), "") => String::new(),
-        ((given, needed), "") => format!("{given} of {needed}"),
-        ((given, needed), _) => format!("{given} of {needed} · needs {groups}"),
+        ((given, needed), "") => format!("{given} of {needed} approvals"),
+        ((given, needed), _) => format!("{given} of {needed} approvals · needs {groups}"),
     }
 }
 
@@ -287,14 +287,22 @@ mod tests {
     fn places_are_listed_only_if_they_are_certain() {
         for (approval, expected_badge, places) in [
             (pending(1, 1, 0, ""), "", &[][..]),
-            (pending(3, 2, 2, "ab"), "1 of 3 · needs a, b", &["someone in a", "someone in b"]),
+            (
+                pending(3, 2, 2, "ab"),
+                "1 of 3 approvals · needs a, b",
+                &["someone in a", "someone in b"],
+            ),
             (
                 pending(3, 3, 2, "aa"),
-                "0 of 3 · needs a",
+                "0 of 3 approvals · needs a",
                 &["someone in a", "someone else in a", "any approver"],
             ),
-            (pending(2, 1, 1, "ab"), "1 of 2 · needs a or b", &["Waiting for someone in a or b."]),
-            (pending(2, 0, 0, ""), "1 of 2", &[]),
+            (
+                pending(2, 1, 1, "ab"),
+                "1 of 2 approvals · needs a or b",
+                &["Waiting for someone in a or b."],
+            ),
+            (pending(2, 0, 0, ""), "1 of 2 approvals", &[]),
         ] {
             assert_eq!(badge(&approval, quoted), expected_badge);
             assert_eq!(open_places(&approval, quoted), places);

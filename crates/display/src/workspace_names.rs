@@ -84,7 +84,7 @@ pub fn suggest_ids(text: &str, matches: &[NameMatch]) -> Option<String> {
 
 /// `w1 (Payments)`, with the whole id for pasting into a command. `name` can be empty.
 pub fn id_with_name(id: &str, name: &str) -> String {
-    if name.is_empty() || name == id {
+    if name.is_empty() || name.eq_ignore_ascii_case(id) {
         return quoted(id);
     }
     format!("{} ({})", quoted(id), quoted(name))

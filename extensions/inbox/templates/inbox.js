@@ -2,9 +2,9 @@
 import { notice, readChoices, rememberChoices, restoreChoices } from "./forms.js";
 
 const day = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
-const hour = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
+const hour = new Intl.DateTimeFormat(undefined, { hour: "numeric", minute: "2-digit", timeZoneName: "short" });
 
-// Shows times in the reader's time zone. The server has written them in UTC. The history keeps that,
+// Shows times in the reader's zone, and names it. The server has written them in UTC. The history keeps that,
 // because its filter and the statistics count UTC days.
 function localise(page) {
   for (const time of page.querySelectorAll("time:not(.utc time)")) {

@@ -88,7 +88,10 @@ async fn list_says_who_can_approve_and_keeps_the_reason_visible() {
     assert_has(&row(&mut phone, "Deploy checkout").await, &["Waiting for anyone in platform"]);
     assert_has(&row(&mut phone, "Refund").await, &["Waiting for anyone in payments"]);
     assert_has(&row(&mut phone, "paymnets-eu").await, &["Cannot be approved"]);
-    assert_has(&row(&mut phone, "Migrate").await, &["Highlighted", "1 of 3 · needs dba, leads"]);
+    assert_has(
+        &row(&mut phone, "Migrate").await,
+        &["Highlighted", "1 of 3 approvals · needs dba, leads"],
+    );
     let subject = DANA.subject();
     let shortened = format!("{}…{}", &subject[..6], &subject[37..]);
     assert_has(&row(&mut phone, "gateway").await, &[&shortened, &DANA.address()]);

@@ -44,7 +44,7 @@ async fn approval_that_cannot_count_is_not_offered() {
     check(&alice.read(&page).await, &["would not count", waiting, "Deny"], &["Approve once"]);
     check(
         &alice.read("/").await,
-        &["No requests to review", "1 of 2 · needs <bdi>security</bdi>"],
+        &["No requests to review", "1 of 2 approvals · needs <bdi>security</bdi>"],
         &["would not count"],
     );
     let carol = Reader::new(&site, "carol", &["approvers", "security"]).await;

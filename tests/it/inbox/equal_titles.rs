@@ -46,7 +46,11 @@ async fn list_names_the_field_that_tells_most_requests_apart() {
     let pending = Person::of("alice", site.process.address).runs(&["pending"]).await.out;
 
     for table in ["invoices", "orders", "users"] {
-        check(&pending, &[&format!("differs by table: {table} (+1 more)")], &["no dry_run"]);
+        check(
+            &pending,
+            &[&format!("differs by table: {table} (1 more difference)")],
+            &["missing dry_run"],
+        );
     }
 }
 

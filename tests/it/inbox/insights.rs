@@ -193,7 +193,7 @@ async fn figure_links_to_its_rows_with_a_filter_of_the_same_name() {
         .await;
 
     assert_eq!(browser.run(LISTED_WORKSPACES).await, json!(["w1"]));
-    let filters = "const box = page.getByLabel('Only what was requested on these days');
+    let filters = "const box = page.getByLabel('Leave out earlier requests');
         const result = await page.locator('[name=state] :checked').textContent();
         return [result, await box.isVisible() && await box.isChecked()]";
     assert_eq!(browser.run(filters).await, json!(["Expired undecided", true]));

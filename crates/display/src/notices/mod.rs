@@ -172,7 +172,8 @@ fn too_few_approvers(cause: &str) -> Notice {
 
 /// Only a note, because a first request often arrives just before its workspace is registered.
 fn unregistered_workspace() -> Notice {
-    let message = "The workspace is not registered, so it inherits no approvers and no chats.";
+    let message = "The workspace is not registered, so the approvers of a parent workspace cannot \
+                   decide this request, and are not notified.";
     note(NoticeKind::WorkspaceUnregistered, NO_LABEL, message)
 }
 

@@ -185,7 +185,7 @@ async fn terminal_names_the_only_requester_that_a_list_stops() {
     let ran = run_stop(&terminal, "requester", PARTLY_READ_LIST).await;
 
     check(&ran.out, &["stopped: everything for only sam@corp.example, out of "], &[]);
-    check(&ran.err, &["Nobody but sam@corp.example is stopped", "once for each"], &[]);
+    check(&ran.err, &["This stop covers only sam@corp.example", "once for each"], &[]);
     assert_blocked(&site, "requester", SAM).await;
     assert_stops_and_resume(&site, "requester", &[PARTLY_READ_LIST]).await;
 }
