@@ -28,7 +28,8 @@ const MAX_FORM_FIELDS: usize = 1_000;
 /// The field with the principal for whom a form's page was built: see `signed_in_field.html`.
 pub(crate) const SIGNED_IN_FIELD: &str = "signed_in_as";
 
-/// A field's value without surrounding white space.
+/// A field's value without surrounding white space, and with LF for each line break. Browsers count
+/// a line break as one character for `maxlength`, but submit it as CR LF.
 #[derive(Default, Deserialize)]
 #[serde(from = "String")]
 pub(crate) struct Trimmed(String);
@@ -41,7 +42,7 @@ impl Trimmed {
 
 impl From<String> for Trimmed {
     fn from(value: String) -> Self {
-        Self(value.trim().to_owned())
+        Self(value.trim().replace("\r\n", "\n"))
     }
 }
 
@@ -209,7 +210,7 @@ mod tests {
     #[test]
     fn only_the_ends_of_a_value_are_trimmed() {
         let form = parse("workspace=%09+a+%0D%0Ab%C2%A0%0D%0A").unwrap();
-        assert_eq!(form.workspace.as_str(), "a \r\nb");
+        assert_eq!(form.workspace.as_str(), "a \nb");
     }
 
     #[test]

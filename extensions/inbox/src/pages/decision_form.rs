@@ -128,8 +128,7 @@ impl Decisions {
             Button::AskForChange => (Decision::Deny, &form.question),
         };
         let allow_retry = button == Button::AskForChange;
-        // Browsers submit a line break as CR LF, but the script that asks for a challenge sends LF.
-        let reason = text.replace("\r\n", "\n");
+        let reason = text.to_string();
 
         let selected = form.selected();
         if selected.is_empty() || selected.len() > MAX_GROUP_LINES {
