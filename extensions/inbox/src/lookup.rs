@@ -26,7 +26,7 @@ use super::{
     view::{
         approval::card::{Card, as_of},
         controls::buttons::Buttons,
-        list::row::Row,
+        list::{flags::flag_outliers, row::Row},
         request::{
             approvers::Approvers, beneficiary::BeneficiaryView, details::FullRequest,
             overview::Overview, sent_back::SentBackRequests,
@@ -112,15 +112,23 @@ impl Inbox {
         }
     }
 
-    /// The unexpired requests as rows, [most urgent first](sort_by_urgency).
+    /// The unexpired requests as rows, [most urgent first](sort_by_urgency). They are also compared
+    /// with the `unlisted` pending requests, so that leaving those out removes no flag.
     pub(super) async fn pending_rows(
         &self,
         user: &CurrentUser,
         mut pending: Vec<ApprovalView>,
+        mut unlisted: Vec<ApprovalView>,
     ) -> Result<Vec<Row>, Error> {
-        pending.retain(|one| !one.has_expired(user.now));
-        sort_by_urgency(&mut pending, &user.caller);
-        self.rows(user, &pending).await
+        let CurrentUser { caller, namespace, now, .. } = user;
+        pending.retain(|one| !one.has_expired(*now));
+        unlisted.retain(|one| !one.has_expired(*now));
+        sort_by_urgency(&mut pending, caller);
+
+        let peers = self.service.peers(caller, namespace, &pending, unlisted, *now).await?;
+        let mut rows = self.rows(user, &pending).await?;
+        flag_outliers(&mut rows, &peers);
+        Ok(rows)
     }
 
     /// The rows of a list, in the same order.

@@ -41,7 +41,7 @@ impl Inbox {
     /// The requests that the person can approve. Empty if they cannot be listed, because the page
     /// that shows them in its sidebar is useful without them.
     ///
-    /// `shown` are the page's own requests, for which it can ask [`Queue::is_unusual`].
+    /// `shown` are the page's own requests, for which it can ask [`Queue::outlier_label`].
     pub(super) async fn queue(&self, user: &CurrentUser, shown: &[Uuid]) -> Queue {
         self.read_queue(user, shown).await.unwrap_or_default()
     }
@@ -54,13 +54,15 @@ impl Inbox {
 
         let mut pending = found.approvals;
         let mut skipped = Vec::new();
+        let mut for_others = Vec::new();
         if pending.len() > MAX_SIDEBAR_LINES {
-            self.service.retain_approvable(&user.caller, &user.namespace, &mut pending).await?;
+            for_others =
+                self.service.retain_approvable(&user.caller, &user.namespace, &mut pending).await?;
             sort_by_urgency(&mut pending, &user.caller);
             skipped = remove_unlisted(&mut pending, shown, policy);
         }
 
-        let mut rows = self.pending_rows(user, pending).await?;
+        let mut rows = self.pending_rows(user, pending, for_others).await?;
         rows.retain(|row| row.card.buttons.is_mine());
         Ok(Queue {
             rows: queue::rows(rows),

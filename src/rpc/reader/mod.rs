@@ -34,6 +34,7 @@ use crate::proto::{
 };
 
 mod eligibility;
+mod peers;
 mod possible_approvers;
 mod questions;
 
@@ -126,14 +127,15 @@ impl ApprovalService {
         Ok(facts)
     }
 
-    /// Keeps the requests that the caller can approve, if necessary after a new login. This is much
-    /// cheaper than their [summaries](Reader::summary), because it reads no names and no history.
+    /// Keeps the requests that the caller can approve, if necessary after a new login, and returns
+    /// the others. This is much cheaper than their [summaries](Reader::summary), because it reads
+    /// no names and no history.
     pub async fn retain_approvable(
         &self,
         caller: &Caller,
         namespace: &Namespace,
         approvals: &mut Vec<ApprovalView>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<ApprovalView>, Error> {
         let query = FactsQuery {
             workspaces: workspaces_of(approvals),
             now: caller.call().database_time(),
@@ -143,13 +145,13 @@ impl ApprovalService {
         caller.check_again()?;
 
         let reader = Reader::new(caller, namespace, facts);
-        approvals.retain(|one| {
+        let others = approvals.extract_if(.., |one| {
             let placement = reader.placements.get(&one.request.operation.workspace_id);
             let change = policy_change(one, caller.policy(), placement);
             let eligibility = reader.may_approve(one, change);
-            matches!(eligibility, proto::Eligibility::Allowed | proto::Eligibility::LoginRequired)
+            !matches!(eligibility, proto::Eligibility::Allowed | proto::Eligibility::LoginRequired)
         });
-        Ok(())
+        Ok(others.collect())
     }
 
     /// Like [`Self::reader`], but it also knows who stopped the approvals, and why.

@@ -7,12 +7,15 @@ use std::collections::{BTreeMap, HashMap};
 
 use approval_api::proto::{ActionPolicy, Approval, ApprovalState};
 
+pub use self::outliers::{Compared, Outlier, outliers};
 use super::{
     RowRequester,
     actor::is_for_reader,
     join_names,
     summary::{Fields, Summary, VERBATIM_MARK, Value},
 };
+
+mod outliers;
 
 /// Fewer requests are listed one by one.
 const MIN_GROUP_SIZE: usize = 3;
@@ -130,19 +133,41 @@ impl Rarity {
 /// but ids don't. A workspace's id and its name both count, so a name cannot remove a mark.
 pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Summary)>) -> Vec<Rarity> {
     let all: Vec<Fields> = operations.map(with_workspace).collect();
-    let mut marks = vec![Rarity::Ordinary; all.len()];
+    marks(&all).into_iter().map(|mark| mark.rarity).collect()
+}
+
+/// How much an operation stands out, and in which fields.
+#[derive(Clone)]
+struct Mark<'a> {
+    rarity: Rarity,
+    paths: Vec<&'a str>,
+}
+
+impl<'a> Mark<'a> {
+    fn add(&mut self, path: &'a str, rarity: Rarity) {
+        self.rarity = self.rarity.min(rarity);
+        if self.paths.last() != Some(&path) {
+            self.paths.push(path);
+        }
+    }
+}
+
+fn marks(all: &[Fields]) -> Vec<Mark<'_>> {
+    let mut marks = vec![Mark { rarity: Rarity::Ordinary, paths: Vec::new() }; all.len()];
     if all.len() < MIN_GROUP_SIZE {
         return marks;
     }
 
     let majority = all.len() / 2 + 1;
-    for column in columns(&all).values() {
-        if column.len() < majority {
+    for (path, column) in columns(all) {
+        let found = if column.len() < majority {
             let having: Vec<usize> = column.iter().map(|(operation, _)| *operation).collect();
-            mark_differing(&having, column, &mut marks);
+            rank_differing(&having, &column)
         } else {
-            mark_missing_traits(column, majority, &mut marks);
-            mark_large_numbers(column, &mut marks);
+            [missing_traits(&column, majority, all.len()), large_numbers(&column)].concat()
+        };
+        for (operation, rarity) in found {
+            marks[operation].add(path, rarity);
         }
     }
     marks
@@ -173,8 +198,8 @@ pub(crate) fn columns(operations: &[Fields]) -> BTreeMap<&str, Column<'_>> {
     columns
 }
 
-/// Marks the operations that lack a trait which at least `majority` of them share.
-fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [Rarity]) {
+/// The operations, out of `total`, that lack a trait which at least `majority` of them share.
+fn missing_traits(column: &Column<'_>, majority: usize, total: usize) -> Vec<(usize, Rarity)> {
     let mut owners: BTreeMap<Trait<'_>, Vec<usize>> = BTreeMap::new();
     for (operation, value) in column {
         for value_trait in traits(value) {
@@ -182,24 +207,27 @@ fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [Rarity
         }
     }
 
+    let mut found = Vec::new();
     for sharing in owners.values().filter(|sharing| sharing.len() >= majority) {
-        let lacking: Vec<usize> = (0..marks.len())
-            .filter(|operation| sharing.binary_search(operation).is_err())
-            .collect();
-        mark_differing(&lacking, column, marks);
+        let lacking: Vec<usize> =
+            (0..total).filter(|operation| sharing.binary_search(operation).is_err()).collect();
+        found.extend(rank_differing(&lacking, column));
     }
+    found
 }
 
-/// Marks some operations that differ from the majority in one column.
-fn mark_differing(operations: &[usize], column: &Column<'_>, marks: &mut [Rarity]) {
+/// The rarities of some operations that differ from the majority in one column.
+fn rank_differing(operations: &[usize], column: &Column<'_>) -> Vec<(usize, Rarity)> {
     let patterns: Vec<Option<String>> =
         operations.iter().map(|operation| pattern_in(column, *operation)).collect();
     let counts = count(patterns.iter());
 
+    let mut found = Vec::new();
     for (&operation, pattern) in operations.iter().zip(&patterns) {
         let rarity = Rarity::Unusual { differing: operations.len(), alike: counts[&pattern] };
-        marks[operation] = marks[operation].min(rarity);
+        found.push((operation, rarity));
     }
+    found
 }
 
 /// The pattern of an operation's value. `None` if the value is missing or long.
@@ -209,23 +237,25 @@ fn pattern_in(column: &Column<'_>, operation: usize) -> Option<String> {
     value.text_as_sent().as_deref().map(pattern)
 }
 
-/// Marks the operations whose number is far above the median. A median of 0 counts as 1.
-fn mark_large_numbers(column: &Column<'_>, marks: &mut [Rarity]) {
+/// The operations whose number is far above the median. A median of 0 counts as 1.
+fn large_numbers(column: &Column<'_>) -> Vec<(usize, Rarity)> {
     let mut numbers: Vec<(usize, f64)> = column
         .iter()
         .filter_map(|(operation, value)| Some((*operation, magnitude(value)?)))
         .collect();
     numbers.sort_by(|(_, left), (_, right)| left.total_cmp(right));
 
-    let Some(&(_, median)) = numbers.get(numbers.len() / 2) else { return };
+    let Some(&(_, median)) = numbers.get(numbers.len() / 2) else { return Vec::new() };
     let threshold = OUTLIER_FACTOR * if median > 0.0 { median } else { 1.0 };
     numbers.retain(|(_, number)| *number > threshold);
 
+    let mut found = Vec::new();
     for &(operation, number) in &numbers {
         let smaller = numbers.partition_point(|(_, other)| *other < number);
         let rarity = Rarity::Unusual { differing: numbers.len(), alike: numbers.len() - smaller };
-        marks[operation] = marks[operation].min(rarity);
+        found.push((operation, rarity));
     }
+    found
 }
 
 fn traits(value: &Value) -> Vec<Trait<'_>> {

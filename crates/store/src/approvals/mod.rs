@@ -31,6 +31,7 @@ pub(super) mod locks;
 pub(super) mod newest;
 pub(super) mod pending;
 pub mod questions;
+mod recently_approved;
 pub mod requesters;
 pub(super) mod sizes;
 pub mod stats;

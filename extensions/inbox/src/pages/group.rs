@@ -201,7 +201,8 @@ pub(super) async fn render_page(
 /// Explains each flag that has no notice, at the first line that has it.
 fn explain_flags(lines: &mut [RequestLine]) {
     for (flag, explanation) in flags::GROUP_FLAGS {
-        if let Some(line) = lines.iter_mut().find(|line| line.row.flags.iter().any(|it| it == flag))
+        if let Some(line) =
+            lines.iter_mut().find(|line| line.row.flags.iter().any(|it| it.starts_with(flag)))
         {
             line.explanations.push(explanation);
         }

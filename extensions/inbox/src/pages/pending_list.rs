@@ -3,8 +3,12 @@
 
 use std::sync::Arc;
 
-use approval_core::{approval::State as ApprovalState, error::Error};
-use approval_service::proto::links::link;
+use approval_api::names::Action;
+use approval_core::{
+    approval::{ApprovalView, State as ApprovalState},
+    error::Error,
+};
+use approval_service::{proto::links::link, rpc::read::ApprovalQuery};
 use askama::Template;
 use axum::{
     extract::State,
@@ -99,6 +103,7 @@ async fn render_page(
         Ok(search) => search,
         Err(invalid) => return Ok(form_with_problem(user, query, invalid)),
     };
+    let actions = filter.actions.clone();
     let other_namespaces = inbox.other_namespaces(user).await?;
 
     let found = inbox
@@ -117,7 +122,8 @@ async fn render_page(
     };
     let changes = link("/changes", namespace, &[("after", &found.cursor)]);
     let filters = Filters::new(query, policy, &found.approvals);
-    let mut rows = inbox.pending_rows(user, found.approvals).await?;
+    let unfiltered = read_unfiltered(inbox, user, query, actions).await?;
+    let mut rows = inbox.pending_rows(user, found.approvals, unfiltered).await?;
     keep_search(&mut rows, query);
     let (mine, others): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.card.buttons.is_mine());
@@ -170,6 +176,23 @@ async fn render_page(
         changes,
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// The pending requests without the search and the filters that can hide a part of a group. Empty
+/// if the query has none.
+async fn read_unfiltered(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    query: &ListQuery,
+    actions: Vec<Action>,
+) -> Result<Vec<ApprovalView>, Error> {
+    if query.narrowing_fields().is_empty() {
+        return Ok(Vec::new());
+    }
+    let states = vec![ApprovalState::Pending];
+    let filter = ApprovalQuery { states, actions, ..ApprovalQuery::default() };
+    let found = inbox.find_pending(user, filter, None, "", |one| query.matches_requester(one));
+    Ok(found.await?.approvals)
 }
 
 fn form_with_problem(user: &CurrentUser, query: &ListQuery, invalid: InvalidFilter) -> Response {

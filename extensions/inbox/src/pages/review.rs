@@ -154,10 +154,12 @@ pub(super) async fn render_page(
 }
 
 impl ReviewPage {
-    /// The requests in the form that are unlike the rest of their groups.
-    fn unusual(&self) -> Vec<&Entry> {
+    /// The requests in the form that are unlike the rest of their groups, with their flags.
+    fn unusual(&self) -> Vec<(&Entry, &str)> {
         let entries = self.open.iter().map(|(entry, _)| entry);
-        entries.filter(|entry| self.queue.is_unusual(&entry.card.id)).collect()
+        entries
+            .filter_map(|entry| Some((entry, self.queue.outlier_label(&entry.card.id)?)))
+            .collect()
     }
 
     /// Whether one of the requests is no longer pending.

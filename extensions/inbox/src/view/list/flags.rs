@@ -1,9 +1,10 @@
 //! The flags of a row, in the order of their importance.
 
-use approval_api::proto::Notice;
+use approval_api::proto::{Approval, ApprovalState, Notice};
 use approval_display::{
-    groups::UNUSUAL,
+    groups::{self, Compared, UNUSUAL},
     notices::{BLOCKED_LABEL, is_about_others},
+    summary::Summary,
 };
 
 use super::row::Row;
@@ -12,9 +13,9 @@ use super::row::Row;
 pub(crate) const INCOMPLETE: &str = "Open to read";
 
 pub(crate) const UNUSUAL_EXPLANATION: &str =
-    "Its workspace or a parameter differs from the pattern of this requester's other requests.";
+    "This differs from the pattern of the requester's pending or recently approved requests.";
 
-/// The flags that come from a group instead of a notice, and what they mean.
+/// How the flags begin that come from a group instead of a notice, and what they mean.
 pub(crate) const GROUP_FLAGS: [(&str, &str); 2] =
     [(UNUSUAL, UNUSUAL_EXPLANATION), (INCOMPLETE, "This row does not show the whole request.")];
 
@@ -64,6 +65,23 @@ impl Row {
 
         flags.sort_by(|left, right| left.rank.cmp(&right.rank));
         flags
+    }
+}
+
+/// Flags the pending rows that are unlike their requester's other requests. `peers` are the pending
+/// and the recently approved requests that have no row.
+pub(crate) fn flag_outliers(rows: &mut [Row], peers: &[(Approval, Summary)]) {
+    let (unlisted, approved): (Vec<Compared<'_>>, Vec<Compared<'_>>) = peers
+        .iter()
+        .map(|(approval, parameters)| (approval, parameters))
+        .partition(|(approval, _)| approval.state() == ApprovalState::Pending);
+    let listed = rows.iter().map(|row| (&row.card.summary, &row.parameters));
+    let pending: Vec<Compared<'_>> = listed.chain(unlisted).collect();
+    let outliers = groups::outliers(&pending, &approved);
+
+    for (row, outlier) in rows.iter_mut().zip(outliers) {
+        row.flags.extend(outlier.as_ref().map(|outlier| outlier.label.clone()));
+        row.outlier = outlier;
     }
 }
 

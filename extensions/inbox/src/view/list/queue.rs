@@ -40,7 +40,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Flags and sorts the rows. `None` if there are none.
+    /// Sorts the rows. `None` if there are none.
     pub(crate) fn new(rows: Vec<Row>) -> Option<Self> {
         let first = rows.first()?;
         let heading =
@@ -50,7 +50,7 @@ impl Group {
         let expiry_warning = first.card.expiry_warning.clone();
         let has_different_reasons = rows.iter().any(|row| row.reason != first.reason);
 
-        let rows = flag_and_sort(rows);
+        let rows = sort_by_rarity(rows);
 
         Some(Self { heading, link, age, expiry_warning, has_different_reasons, rows })
     }
@@ -108,24 +108,23 @@ impl Group {
     }
 }
 
-/// Flags the unusual rows, and puts the rarest difference first. A notice's flag counts as a
-/// difference too, so that a flag on most rows cannot bury the one row that stands out.
-fn flag_and_sort(rows: Vec<Row>) -> Vec<Row> {
-    let rarities = groups::unusual(rows.iter().map(|row| (&row.card.summary, &row.parameters)));
+/// Puts the rarest difference first. A notice's flag counts as a difference too, so that a flag on
+/// most rows cannot bury the one row that stands out.
+fn sort_by_rarity(rows: Vec<Row>) -> Vec<Row> {
     let mut flag_counts: HashMap<String, usize> = HashMap::new();
     for flag in rows.iter().flat_map(|row| &row.flags) {
-        *flag_counts.entry(flag.clone()).or_default() += 1;
+        if !flag.starts_with(groups::UNUSUAL) {
+            *flag_counts.entry(flag.clone()).or_default() += 1;
+        }
     }
 
     let mut ranked = Vec::new();
-    for (mut row, rarity) in rows.into_iter().zip(rarities) {
-        let rank = match row.flags.iter().map(|flag| flag_counts[flag]).min() {
-            Some(count) => rarity.min(Rarity::Unusual { differing: count, alike: count }),
+    for row in rows {
+        let rarity = row.outlier.as_ref().map_or(Rarity::Ordinary, |outlier| outlier.rarity);
+        let rank = match row.flags.iter().filter_map(|flag| flag_counts.get(flag)).min() {
+            Some(&count) => rarity.min(Rarity::Unusual { differing: count, alike: count }),
             None => rarity,
         };
-        if rarity.is_unusual() {
-            row.flags.push(groups::UNUSUAL.to_owned());
-        }
         ranked.push((row, rank));
     }
 
@@ -239,10 +238,10 @@ impl Queue {
         self.rows.iter().map(|row| row.requests().len()).sum::<usize>() + self.skipped
     }
 
-    /// Whether the request with this id is unlike the rest of its group.
-    pub(crate) fn is_unusual(&self, id: &str) -> bool {
-        let mut requests = self.rows.iter().flat_map(ListRow::requests);
-        requests.any(|row| row.card.id == id && row.flags.iter().any(|it| it == groups::UNUSUAL))
+    /// The flag of the request with this id, if it is unlike the rest of its group.
+    pub(crate) fn outlier_label(&self, id: &str) -> Option<&str> {
+        let row = self.rows.iter().flat_map(ListRow::requests).find(|row| row.card.id == id)?;
+        Some(&row.outlier.as_ref()?.label)
     }
 
     /// The request to offer after a decision.

@@ -5,6 +5,7 @@ use approval_core::approval::ApprovalView;
 use approval_display::{
     self as display, LATE_SECONDS, RowRequester,
     difference::differences,
+    groups::Outlier,
     notices::{is_about_others, is_flag},
     subject,
     summary::Summary,
@@ -34,9 +35,10 @@ pub(crate) struct Row {
     pub(crate) reason: Option<String>,
     /// `5 min ago`.
     pub(crate) age: String,
-    /// Why a pending request deserves a closer look, apart from its severity. A group adds the
-    /// flags that depend on its other requests.
+    /// Why a pending request deserves a closer look, apart from its severity.
     pub(crate) flags: Vec<String>,
+    /// Set if it is unlike its requester's other requests. The label is then among `flags`.
+    pub(crate) outlier: Option<Outlier>,
     /// The labels of its notices about other operations. They don't single out a row in a group.
     pub(crate) shared_labels: Vec<String>,
     /// Who must still approve, for a [`sentence`]. `None` if the reader can approve the request
@@ -91,6 +93,7 @@ impl Row {
                 seconds => format!("{} ago", display::format_duration(seconds)),
             },
             flags: labels(&card, |notice| !is_about_others(notice)),
+            outlier: None,
             shared_labels: labels(&card, is_about_others),
             quorum_badge: quorum_badge(&card),
             group_link: group_page(&card.summary, &approval.request.namespace),
