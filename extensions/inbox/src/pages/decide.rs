@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_api::{names::Namespace, proto};
+use approval_api::names::Namespace;
 use approval_core::{approval::signature::Signature, error::Error};
 use approval_service::{
     extension::{
@@ -24,7 +24,8 @@ use uuid::Uuid;
 use super::{
     RefusedForm, approval,
     decision_form::{DecisionForm, Decisions, SelectedApproval},
-    outcomes::{self, refusal, without_large_context},
+    outcome_link,
+    outcomes::{self, after_decisions, refusal},
     passkeys::{self, PasskeyFields},
     review,
 };
@@ -38,7 +39,7 @@ use crate::{
             change::{self, ChangeButton},
             draft::Draft,
         },
-        layout::{Problem, redirect},
+        layout::{Problem, redirect, redirect_to_long_path},
     },
 };
 
@@ -84,19 +85,10 @@ pub(crate) async fn decide(
         }
     };
 
-    let is_signed = !signatures.is_empty();
     let results = record(&inbox, &caller, &user.namespace, &ids, verdicts, signatures).await;
 
     if results.iter().all(|result| matches!(result, Err(Error::LoginRequired))) {
         return not_confirmed(&inbox, &user, &ids, button.noun(), draft).await;
-    }
-    // A passkey's response works once, so a reload must not submit the form again.
-    if is_signed
-        && ids.len() > 1
-        && results.iter().all(Result::is_ok)
-        && let Some(redirection) = outcomes::redirect_to_page(&user, &ids)
-    {
-        return Ok(redirection);
     }
 
     let response = match (&ids[..], &results[..]) {
@@ -104,9 +96,12 @@ pub(crate) async fn decide(
             let refused = RefusedForm { notice: refusal(&user, error), draft };
             approval::render_page(&inbox, &user, *id, Some(refused)).await
         }
-        // Redirect, so that reloading the page does not resubmit the decision.
+        // Redirect, so that neither a reload nor the Back button sends the form again.
         ([_], _) => Ok(redirect(&page_of(&user.namespace, &ids))),
-        _ => Ok(outcomes::render_page(&inbox, &user, &ids, results, draft).await),
+        _ if results.iter().any(Result::is_ok) => {
+            Ok(redirect_to_long_path(&outcome_link::build(&user.namespace, &ids, &results)))
+        }
+        _ => Ok(outcomes::render_refusals(&inbox, &user, &ids, &results, draft).await),
     };
     response.map_err(|problem| after_decisions(&user, problem))
 }
@@ -134,7 +129,7 @@ async fn record(
     ids: &[Uuid],
     verdicts: Vec<Result<NewVerdict, Error>>,
     signatures: Vec<Signature>,
-) -> Vec<Result<proto::Approval, Error>> {
+) -> Vec<Result<(), Error>> {
     let service = &inbox.service;
     let mut signatures = signatures.into_iter();
     let mut calls = Vec::new();
@@ -148,7 +143,7 @@ async fn record(
     }
 
     let results = stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS);
-    results.map(|result| result.map(without_large_context)).collect().await
+    results.map(|result| result.map(drop)).collect().await
 }
 
 fn incomplete_form(user: &CurrentUser) -> Problem {
@@ -197,17 +192,6 @@ async fn not_confirmed(
     let layout = Box::new(user.layout(format!("Your {noun} was not recorded"), ""));
     let text = "It needs a sign-in from the last five minutes. Sign in, and then try again here.";
     Err(Problem { layout, ..Problem::new(StatusCode::UNAUTHORIZED, "", text) })
-}
-
-/// The page for an error that occurred after the decisions. A database failure at this point says
-/// nothing about whether they were recorded.
-fn after_decisions(user: &CurrentUser, problem: Problem) -> Problem {
-    if problem.status != StatusCode::SERVICE_UNAVAILABLE {
-        return problem;
-    }
-    let layout = Box::new(user.layout("Cannot show the result", ""));
-    let text = "Your decision may have been recorded. Check the request before you decide again.";
-    Problem { layout, text: text.to_owned(), ..problem }
 }
 
 #[derive(Default, Deserialize)]

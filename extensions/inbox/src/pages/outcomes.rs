@@ -23,6 +23,7 @@ use axum::{extract::State, http::StatusCode, response::Response};
 use serde::Deserialize;
 use uuid::Uuid;
 
+use super::outcome_link::{self, Claim};
 use crate::{
     Inbox,
     auth::current_user::CurrentUser,
@@ -31,15 +32,12 @@ use crate::{
         approval::{card::as_of, status::own_approval_heading},
         controls::draft::Draft,
         layout::{Layout, Problem, redirect, render},
-        list::queue::Queue,
+        list::queue::{MAX_GROUP_LINES, Queue},
         text,
     },
 };
 
 pub(crate) const PATH: &str = "/decided";
-
-/// The maximum number of requests in the address of [`page`]. Proxies accept 8 KB for it.
-const MAX_LINKED_REQUESTS: usize = 100;
 
 /// The maximum total size of the contexts that are compared. Further requests with equal titles
 /// are told apart by their ids.
@@ -55,6 +53,8 @@ struct OutcomesPage {
     outcomes: Vec<DecisionOutcome>,
     /// What the person typed, if some decisions were not recorded.
     unsent: Option<Draft>,
+    /// The address that the response to a form takes on. `None` if the page is already there.
+    url: Option<String>,
     queue: Queue,
 }
 
@@ -85,17 +85,7 @@ impl DecisionOutcome {
 #[serde(default)]
 pub(crate) struct OutcomesQuery {
     #[serde(rename = "approval")]
-    approvals: Vec<Uuid>,
-}
-
-/// Redirects to [`page`]. `None` if there are too many requests for an address.
-pub(super) fn redirect_to_page(user: &CurrentUser, ids: &[Uuid]) -> Option<Response> {
-    if ids.len() > MAX_LINKED_REQUESTS {
-        return None;
-    }
-    let ids: Vec<String> = ids.iter().map(Uuid::to_string).collect();
-    let fields: Vec<(&str, &str)> = ids.iter().map(|id| ("approval", id.as_str())).collect();
-    Some(redirect(&link(PATH, &user.namespace, &fields)))
+    approvals: Vec<String>,
 }
 
 /// The outcomes at an address that can be reloaded. Anybody can make such a link, so the page
@@ -105,43 +95,90 @@ pub(crate) async fn page(
     user: CurrentUser,
     Query { query, .. }: Query<OutcomesQuery>,
 ) -> Result<Response, Problem> {
-    if !(1..=MAX_LINKED_REQUESTS).contains(&query.approvals.len()) {
+    let claims = outcome_link::parse(&query.approvals).unwrap_or_default();
+    if !(1..=MAX_GROUP_LINES).contains(&claims.len()) {
         return Ok(redirect(&link("/", &user.namespace, &[])));
     }
 
-    let own = user.caller.principal().as_str();
     let mut outcomes = Vec::new();
-    for id in query.approvals {
-        let approval = read(&inbox, &user, id).await.map_err(|error| user.problem(&error))?;
-        // A denial also closes the other requests for its operation, which then have no verdict.
-        let is_recorded =
-            approval.closed_by == own || approval.verdicts.iter().any(|one| one.approver == own);
-        let refusal = (!is_recorded).then(|| "You have no decision on record here.".to_owned());
-        outcomes.push(outcome(&user, id, Some(approval), refusal));
+    for (id, claim) in claims {
+        outcomes.push(match claim {
+            Claim::Recorded => check_recorded(&inbox, &user, id)
+                .await
+                .map_err(|error| after_decisions(&user, user.problem(&error)))?,
+            Claim::Refused(error) => refused(&inbox, &user, id, error.as_ref()).await,
+        });
     }
-    Ok(render_outcomes(&inbox, &user, outcomes, Draft::default()).await)
+
+    let draft = recorded_text(&user, &outcomes).unwrap_or_default();
+    Ok(render_outcomes(&inbox, &user, outcomes, draft, None).await)
 }
 
-/// The response to a form. `results` has one entry for each id.
-pub(super) async fn render_page(
+async fn check_recorded(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    id: Uuid,
+) -> Result<DecisionOutcome, Error> {
+    let approval = read(inbox, user, id).await?;
+    let own = user.caller.principal().as_str();
+    // A denial also closes the other requests for its operation, which then have no verdict.
+    let is_recorded =
+        approval.closed_by == own || approval.verdicts.iter().any(|one| one.approver == own);
+    let refusal = (!is_recorded).then(|| "You have no decision on record here.".to_owned());
+    Ok(outcome(user, id, Some(approval), refusal))
+}
+
+async fn refused(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    id: Uuid,
+    error: Option<&Error>,
+) -> DecisionOutcome {
+    let why = match error {
+        Some(error) => refusal(user, error),
+        None => "Your decision was not recorded. Open the request to check it.".to_owned(),
+    };
+    outcome(user, id, read(inbox, user, id).await.ok(), Some(why))
+}
+
+/// What the person typed, from a decision that was recorded. An address must not contain it.
+fn recorded_text(user: &CurrentUser, outcomes: &[DecisionOutcome]) -> Option<Draft> {
+    let recorded = outcomes.iter().filter(|outcome| outcome.refusal.is_none());
+    let own = recorded
+        .filter_map(|outcome| outcome.approval.as_ref())
+        .flat_map(|approval| approval.verdicts.iter().rev())
+        .find(|verdict| verdict.approver == user.caller.principal().as_str())?;
+    Some(Draft { purpose: "reason", text: own.reason.clone() })
+}
+
+/// The response to a form of which nothing was recorded, so that only this page has its text.
+/// `results` has one entry for each id.
+pub(super) async fn render_refusals(
     inbox: &Inbox,
     user: &CurrentUser,
     ids: &[Uuid],
-    results: Vec<Result<proto::Approval, Error>>,
+    results: &[Result<(), Error>],
     draft: Draft,
 ) -> Response {
     user.begin_page(inbox).await;
 
     let mut outcomes = Vec::new();
     for (&id, result) in ids.iter().zip(results) {
-        outcomes.push(match result {
-            Ok(approval) => outcome(user, id, Some(approval), None),
-            Err(error) => {
-                outcome(user, id, read(inbox, user, id).await.ok(), Some(refusal(user, &error)))
-            }
-        });
+        outcomes.push(refused(inbox, user, id, result.as_ref().err()).await);
     }
-    render_outcomes(inbox, user, outcomes, draft).await
+    let url = outcome_link::build(&user.namespace, ids, results);
+    render_outcomes(inbox, user, outcomes, draft, Some(url)).await
+}
+
+/// The page for an error that occurred after the decisions. A database failure at this point says
+/// nothing about whether they were recorded.
+pub(super) fn after_decisions(user: &CurrentUser, problem: Problem) -> Problem {
+    if problem.status != StatusCode::SERVICE_UNAVAILABLE {
+        return problem;
+    }
+    let layout = Box::new(user.layout("Cannot show the result", ""));
+    let text = "Your decision may have been recorded. Check the request before you decide again.";
+    Problem { layout, text: text.to_owned(), ..problem }
 }
 
 async fn render_outcomes(
@@ -149,6 +186,7 @@ async fn render_outcomes(
     user: &CurrentUser,
     mut outcomes: Vec<DecisionOutcome>,
     draft: Draft,
+    url: Option<String>,
 ) -> Response {
     outcomes.sort_by_key(|outcome| outcome.refusal.is_none());
     name_workspaces(inbox, user, &mut outcomes).await;
@@ -158,7 +196,7 @@ async fn render_outcomes(
     let layout = user.layout(format!("{recorded} of {} decisions recorded", outcomes.len()), "");
     let unsent = if recorded < outcomes.len() { draft.place(&[]).1 } else { None };
     let queue = inbox.queue(user, &[]).await;
-    render(StatusCode::OK, &OutcomesPage { layout, outcomes, unsent, queue })
+    render(StatusCode::OK, &OutcomesPage { layout, outcomes, unsent, url, queue })
 }
 
 async fn read(inbox: &Inbox, user: &CurrentUser, id: Uuid) -> Result<proto::Approval, Error> {
@@ -252,8 +290,8 @@ async fn parameters(
     Some(Summary::new(&context, &rule_for(approval, &rule)))
 }
 
-/// No limit counts a form's results, and their page can read a context again.
-pub(super) fn without_large_context(mut approval: proto::Approval) -> proto::Approval {
+/// No limit counts the outcomes, and their page can read a context again.
+fn without_large_context(mut approval: proto::Approval) -> proto::Approval {
     approval.context.take_if(|context| context.as_encoded().len() > MAX_KEPT_CONTEXT_BYTES);
     approval
 }

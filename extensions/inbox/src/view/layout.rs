@@ -184,6 +184,24 @@ pub(crate) fn redirect(path: &str) -> Response {
     Redirect::to(&utf8_percent_encode(path, CONTROLS).to_string()).into_response()
 }
 
+/// nginx answers 502 if the headers of a response exceed 4 KB, and our others take about 700 bytes.
+const MAX_LOCATION_BYTES: usize = 3_000;
+
+#[derive(Template)]
+#[template(path = "forward.html", whitespace = "minimize")]
+struct ForwardPage<'a> {
+    path: &'a str,
+}
+
+/// A [`redirect`] to an address that may be too long for a header. That gets a page which at once
+/// replaces itself, also in the browser's history and without a script.
+pub(crate) fn redirect_to_long_path(path: &str) -> Response {
+    if path.len() <= MAX_LOCATION_BYTES {
+        return redirect(path);
+    }
+    render(StatusCode::OK, &ForwardPage { path })
+}
+
 pub(crate) fn redirect_with_cookies(path: &str, cookies: &[String]) -> Response {
     let mut response = redirect(path);
     add_cookies(&mut response, cookies);

@@ -147,27 +147,38 @@ async fn person_runs_two_group_forms_at_a_time_and_can_still_deny_one_request() 
     let (fixture, turns) = start().await;
     let site = Site::of(&fixture).await;
     let mut groups = Vec::new();
-    for number in 0..6 {
+    for number in 0..4 {
         groups.push(denial_of(&fixture, &[&format!("a{number}"), &format!("b{number}")]).await);
     }
     let single = denial_of(&fixture, &["w1"]).await;
     let bobs_group = denial_of(&fixture, &["w2", "w3"]).await;
     let denials = "SELECT count(*) FROM approval_authority.denials WHERE namespace = 'default'";
 
-    // The first two forms commit, and then wait for a turn to build their pages.
-    let held = turns.hold(&[Pages]).await;
-    let flood = join_all(groups.iter().map(|form| site.status("alice", "/decide", Some(form))));
-    let meanwhile = async {
-        turns.until_waiting(2).await;
-        assert_eq!(site.status("alice", "/decide", Some(&single)).await, StatusCode::SEE_OTHER);
-        assert_eq!(site.status("bob", "/decide", Some(&bobs_group)).await, StatusCode::OK);
-        assert_eq!(fixture.database.count(denials).await, 2 * 2 + 1 + 2);
-        drop(held);
-    };
-    let (statuses, ()) = tokio::join!(flood, meanwhile);
+    let refused = format!(
+        "decision=deny&reason=no{}",
+        format!("&approval={}+x", uuid::Uuid::nil()).repeat(2)
+    );
 
-    assert_eq!(statuses, [StatusCode::OK; 6]);
-    assert_eq!(fixture.database.count(denials).await, 6 * 2 + 1 + 2);
+    // The refused forms wait for a turn to build their pages, and her other groups wait for them.
+    let held = turns.hold(&[Pages]).await;
+    let first = join_all([&refused; 2].map(|form| site.status("alice", "/decide", Some(form))));
+    let later = async {
+        turns.until_waiting(2).await;
+        let flood = join_all(groups.iter().map(|form| site.status("alice", "/decide", Some(form))));
+        let meanwhile = async {
+            for (person, form) in [("alice", &single), ("bob", &bobs_group)] {
+                assert_eq!(site.status(person, "/decide", Some(form)).await, StatusCode::SEE_OTHER);
+            }
+            assert_eq!(fixture.database.count(denials).await, 1 + 2);
+            drop(held);
+        };
+        tokio::join!(flood, meanwhile).0
+    };
+    let (first, later) = tokio::join!(first, later);
+
+    assert_eq!(first, [StatusCode::OK; 2]);
+    assert_eq!(later, [StatusCode::SEE_OTHER; 4]);
+    assert_eq!(fixture.database.count(denials).await, 4 * 2 + 1 + 2);
 }
 
 #[tokio::test]
@@ -183,7 +194,9 @@ async fn group_form_does_not_keep_large_contexts_for_its_page() {
         form += &format!("&approval={}+{}", held.id, held.request_hash);
     }
 
-    let page = site.send("alice", "/decide", Some(&form)).await.text().await.unwrap();
+    let response = site.send("alice", "/decide", Some(&form)).await;
+    let result = response.headers()["location"].to_str().unwrap();
+    let page = site.send("alice", result, None).await.text().await.unwrap();
 
     // Without the context, the id in a title could be one of its values, so it stays as it is.
     assert!(page.contains("Delete workspace w1 (Small)"), "{page}");

@@ -176,6 +176,18 @@ async fn one_prompt_denies_a_group() {
     phone.run("await page.reload()").await;
     phone.see("3 of 3 decisions recorded").await;
     assert_eq!(site.count("used_challenges").await, 1);
+
+    // The result has an address also if only some decisions were recorded.
+    let withdrawn = site.request("w4", "drop_database").await;
+    site.request("w5", "drop_database").await;
+    phone.open(&site.url("/?action=drop_database&requester=tokens:backend")).await;
+    phone.start_denial("not tonight").await;
+    site.backend.withdraw(&withdrawn).await.unwrap();
+    phone.press("button", "Deny all 2").await;
+    phone.see("1 of 2 decisions recorded").await;
+    assert_eq!(phone.run("return (await page.reload()).request().method()").await, "GET");
+    phone.see("1 of 2 decisions recorded").await;
+    phone.see("Your decision was not recorded").await;
 }
 
 #[tokio::test]

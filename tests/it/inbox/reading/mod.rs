@@ -88,13 +88,23 @@ impl<'a> Reader<'a> {
 
     /// Sends a request with the session's cookie. A form gets the name that its page would have.
     pub async fn send(&self, request: RequestBuilder) -> (StatusCode, String) {
+        let response = self.execute(request).await;
+        (response.status(), response.text().await.unwrap())
+    }
+
+    /// Sends decisions, and returns the page to which they lead.
+    pub async fn decide(&self, form: String) -> String {
+        let response = self.execute(self.client.post(self.site.url("/decide")).body(form)).await;
+        self.read(text(&response, &header::LOCATION)).await
+    }
+
+    async fn execute(&self, request: RequestBuilder) -> Response {
         let mut request = request.header(header::COOKIE, &self.session).build().unwrap();
         if let Some(body) = request.body_mut() {
             let form = str::from_utf8(body.as_bytes().unwrap()).unwrap();
             *body = format!("{form}&signed_in_as={}", self.principal).into();
         }
-        let response = self.client.execute(request).await.unwrap();
-        (response.status(), response.text().await.unwrap())
+        self.client.execute(request).await.unwrap()
     }
 
     pub async fn download(&self, path: &str) -> Vec<u8> {
@@ -257,7 +267,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let hide = "ALTER TABLE approval_authority.workspaces RENAME COLUMN display_name TO hidden";
     database.batch_execute(hide).await.unwrap();
     let form = chosen.finish();
-    let (_, page) = alice.send(alice.client.post(site.url("/decide")).body(form.clone())).await;
+    let page = alice.decide(form.clone()).await;
     check(&page, &["2 of 2 decisions recorded"], &[]);
     let (first, _) = form.rsplit_once('&').unwrap();
     let refused = first.must_replace("decision=approve", "decision=deny&reason=no");
