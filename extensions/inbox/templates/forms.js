@@ -111,7 +111,10 @@ function restoreSelection(main, { offered, checked, isNarrowed }) {
   const hasArrivals = boxes.some((box) => !offered.includes(box.value));
   if (isNarrowed || hasArrivals) main.querySelector(".deny[open]")?.classList.add("is-narrowed");
 
-  const lost = checked.length - boxes.filter((box) => box.checked).length;
+  const decided = ownDecisions();
+  /** @param {string} value */
+  const isGone = (value) => !boxes.some((box) => box.value === value);
+  const lost = checked.filter((value) => isGone(value) && !decided.includes(idOf(value))).length;
   if (lost === 0) return;
   const subject = lost === 1 ? "1 request that you selected is" : `${lost} requests that you selected are`;
   main.querySelector(".selection > :is(.decide, .bar)")?.before(notice(`${subject} no longer in this list.`));
@@ -142,6 +145,52 @@ export function notice(text) {
   return Object.assign(document.createElement("p"), { className: "notice", role: "status", textContent: text });
 }
 
+// The storage keys of the form that is on its way, and of the requests that this tab has decided.
+const SENT_KEY = "sent";
+const DECIDED_KEY = `decided ${document.body.dataset.principal}`;
+
+// As many as the inbox lists.
+const MAX_OWN_DECISIONS = 1000;
+
+/** @param {FormDataEntryValue} value */
+const idOf = (value) => String(value).split(" ")[0];
+
+/** @returns {string[]} */
+const ownDecisions = () => JSON.parse(sessionStorage.getItem(DECIDED_KEY) ?? "[]");
+
+/**
+ * @param {string} key
+ * @param {Choices} choices
+ */
+function store(key, choices) {
+  if (choices.checked.length + choices.drafts.length === 0) sessionStorage.removeItem(key);
+  else sessionStorage.setItem(key, JSON.stringify(choices));
+}
+
+// Drops the text of the last form if this page is the response to it: the server has then recorded
+// the text, or shows it again. A lost connection or a proxy's error page never gets here.
+function settleSentForm() {
+  const sent = sessionStorage.getItem(SENT_KEY);
+  sessionStorage.removeItem(SENT_KEY);
+  if (!sent) return;
+  const { key, action, ids } = JSON.parse(sent);
+
+  const [load] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType("navigation"));
+  const isRedirected = load.redirectCount > 0 && document.referrer.startsWith(`${location.origin}/`);
+  // The address of a large group's result is too long for an ordinary redirect.
+  const hasSucceeded = isRedirected || location.pathname === "/decided";
+  const wasRefused = location.href === action;
+  if (load.type === "back_forward" || !(hasSucceeded || wasRefused)) return;
+
+  const saved = sessionStorage.getItem(key);
+  if (saved) store(key, { ...JSON.parse(saved), sections: [], drafts: [] });
+  if (hasSucceeded)
+    sessionStorage.setItem(DECIDED_KEY, JSON.stringify([...ownDecisions(), ...ids].slice(-MAX_OWN_DECISIONS)));
+}
+settleSentForm();
+// A page from the back-forward cache does not run this module again.
+addEventListener("pageshow", ({ persisted }) => persisted && sessionStorage.removeItem(SENT_KEY));
+
 /**
  * Restores the choices of this entry of the tab's history, and saves them from now on.
  * @param {string} principal Another person's choices are never restored.
@@ -157,19 +206,40 @@ export function rememberChoices(principal, url) {
   const saved = sessionStorage.getItem(key);
   if (saved) restoreChoices(main(), JSON.parse(saved));
 
-  /** @param {boolean} isSent The server has the text now, and shows it again if it refuses the form. */
-  const save = (isSent) => {
+  const save = () => {
     const choices = readChoices(main());
     const drafts = choices.drafts.filter(({ text }) => text).map(({ purpose, text }) => ({ purpose, text }));
-    const kept = isSent ? { ...choices, sections: [], drafts: [] } : { ...choices, drafts };
-    if (kept.checked.length + kept.drafts.length === 0) sessionStorage.removeItem(key);
-    else sessionStorage.setItem(key, JSON.stringify(kept));
+    store(key, { ...choices, drafts });
   };
-  for (const type of ["input", "click"]) addEventListener(type, () => save(false));
-  addEventListener("toggle", () => save(false), true);
-  addEventListener("submit", (event) => save(!event.defaultPrevented));
-  return () => save(false);
+  addEventListener("toggle", save, true);
+  for (const type of ["input", "click"]) {
+    addEventListener(type, () => {
+      // Somebody who is still at work here has cancelled the form, or its passkey prompt.
+      sessionStorage.removeItem(SENT_KEY);
+      save();
+    });
+  }
+  addEventListener("submit", ({ target: form, defaultPrevented }) => {
+    save();
+    if (defaultPrevented || !(form instanceof HTMLFormElement) || form.method !== "post") return;
+    const ids = new FormData(form).getAll("approval").map(idOf);
+    sessionStorage.setItem(SENT_KEY, JSON.stringify({ key, action: form.action, ids }));
+  });
+  return save;
 }
+
+// Adds a common reason without focusing the field, which would open a phone's keyboard. It replaces
+// the previous common reason, but never what the person has typed.
+addEventListener("click", ({ target }) => {
+  if (!(target instanceof HTMLButtonElement && target.matches(".common-reasons button"))) return;
+  const field = /** @type {HTMLTextAreaElement} */ (document.querySelector("#reason"));
+  const presets = [...document.querySelectorAll(".common-reasons button")].map((button) => button.textContent);
+
+  const lines = field.value.trimEnd().split("\n");
+  if (["", ...presets].includes(lines.at(-1) ?? "")) lines.pop();
+  const text = [...lines, target.textContent].join("\n");
+  if (text.length <= field.maxLength) field.value = text;
+});
 
 // A denial that is open while something is selected stays limited to the selection, until it is closed.
 function narrowDenial() {

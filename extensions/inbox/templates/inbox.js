@@ -187,25 +187,47 @@ function listen() {
   };
 }
 
-// Ignores a click on a decision that follows another click within a second: it may have been meant for another page. The stylesheet covers the
-// first second of this one.
+// Ignores a click on a decision that follows another click within a second, because it may have
+// been meant for another page. The stylesheet covers the first second of this one.
+const PAUSE_MS = 1000;
 let last = -Infinity;
+
+// A line below the buttons runs out when they work again.
+function showPause() {
+  for (const buttons of document.querySelectorAll(".buttons"))
+    buttons.animate({ scale: ["1 1", "0 1"] }, { id: "pause", duration: PAUSE_MS, pseudoElement: "::after" });
+}
+
+// While the stylesheet disables the buttons, a click goes through them, so its target is no help.
+function pressedButtons({ clientX, clientY }) {
+  const controls = [...document.querySelectorAll(".buttons :is(summary, button:not([type=button]))")];
+  const pressed = controls.find((control) => {
+    const { left, right, top, bottom } = control.getBoundingClientRect();
+    return control.checkVisibility() && left <= clientX && clientX <= right && top <= clientY && clientY <= bottom;
+  });
+  return pressed?.closest(".buttons");
+}
+
 addEventListener(
   "click",
   (event) => {
-    const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
+    document.querySelector(".too-soon")?.remove();
+    const isPointer = event.detail > 0;
+    const isHasty = isPointer && event.timeStamp - last < PAUSE_MS;
     if (isHasty && event.target.closest(".buttons")) event.preventDefault();
+
+    const buttons = isPointer ? pressedButtons(event) : undefined;
+    const isIgnored = buttons && (event.defaultPrevented || getComputedStyle(buttons).pointerEvents === "none");
+    if (isIgnored)
+      buttons.append(Object.assign(notice("Too soon after your last click. Press again."), { className: "too-soon" }));
+
     // Opening the note or the reasons, or choosing one, loads no other page.
-    if (!event.target.closest(".common-reasons, .choice > :not([open]) > summary, .approval-note summary"))
-      last = event.timeStamp;
+    if (event.target.closest(".common-reasons, .choice > :not([open]) > summary, .approval-note summary")) return;
+    last = event.timeStamp;
+    showPause();
   },
   true,
 );
-
-// Fills in a common reason without focusing the field, which would open a phone's keyboard.
-addEventListener("click", ({ target }) => {
-  if (target.matches(".common-reasons button")) target.form.elements.reason.value = target.textContent;
-});
 
 // "Select all" and "Select anyway" skip the flagged requests. They need this script: as links, they would make the
 // Back button select all again, including new requests.
