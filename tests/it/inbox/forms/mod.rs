@@ -2,9 +2,12 @@
 
 mod back;
 mod firefox;
+mod flags;
 mod refusals;
+mod results;
 mod sequences;
 mod tab;
+mod typing;
 
 use std::collections::{BTreeMap, BTreeSet};
 

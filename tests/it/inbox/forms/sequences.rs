@@ -33,16 +33,19 @@ enum Step {
     Arrival,
     ColleagueDecides,
     Expiry,
+    /// She sends a denial that never arrives, and presses Back.
+    LostNetwork,
     Submit(Decision),
 }
 
-/// Every sequence starts with the steps that make a browser misplace a tick.
-const FIRST_STEPS: [Step; 6] = [
+/// Every sequence starts with the steps that make a browser misplace a tick or lose a text.
+const FIRST_STEPS: [Step; 7] = [
     Step::Tick,
     Step::Open,
     Step::Expiry,
     Step::Arrival,
     Step::Back,
+    Step::LostNetwork,
     Step::Submit(Decision::Approve),
 ];
 
@@ -107,15 +110,16 @@ impl Scene {
         match self.page {
             Page::Group => {
                 steps.extend([Step::Tick, Step::Tick, Step::Tick, Step::Open, Step::Open]);
-                steps.extend([Step::Reload, Step::Refresh]);
+                steps.extend([Step::Reload, Step::Refresh, Step::LostNetwork]);
                 steps.extend([Decision::Approve, Decision::Deny].map(Step::Submit));
                 if self.can_go_forward {
                     steps.push(Step::Forward);
                 }
             }
             Page::Request => steps.extend([Step::Back, Step::Back, Step::Reload]),
-            // A browser would ask before it sends the form again.
-            Page::Result => steps.extend([Step::Back; 3]),
+            // Without a script, a browser would ask before it sends a refused form again.
+            Page::Result if !self.tab.has_script => steps.extend([Step::Back; 3]),
+            Page::Result => steps.extend([Step::Back, Step::Back, Step::Reload]),
         }
         self.rng.choice(steps).unwrap()
     }
@@ -156,6 +160,9 @@ impl Scene {
                 self.pending.remove(&id);
             }
             Step::Expiry => self.set_hour(*self.pending.values().min().unwrap()).await,
+            // Only Playwright can cut the network.
+            Step::LostNetwork if self.tab.is_firefox => {}
+            Step::LostNetwork => self.lose_denial().await,
             Step::Submit(decision) => self.submit(decision).await,
         }
         self.fill().await;
@@ -174,6 +181,23 @@ impl Scene {
         let offered = self.tab.offered().await;
         let comes_back = self.tab.has_script || is_restored;
         self.chosen.retain(|id| comes_back && offered.contains(id));
+    }
+
+    async fn lose_denial(&mut self) {
+        if self.chosen.is_empty() {
+            self.tick().await;
+        }
+        self.tab.start_denial("lost").await;
+        let typed = self.tab.reason().await;
+
+        let is_restored = self.tab.send_without_network("button[value=deny]").await;
+
+        self.can_go_forward = false;
+        self.return_to_group(is_restored).await;
+        if self.tab.has_script {
+            assert_eq!(self.tab.reason().await, typed, "her text is lost");
+        }
+        assert_eq!(verdicts(&self.site).await, self.expected);
     }
 
     async fn submit(&mut self, decision: Decision) {

@@ -14,6 +14,7 @@ use crate::{
 pub struct Tab {
     pub browser: Browser,
     pub has_script: bool,
+    pub is_firefox: bool,
     /// How many pages came back from the back-forward cache.
     pub restored_pages: usize,
     navigations: usize,
@@ -27,8 +28,9 @@ impl Tab {
     /// See [`Browser::with`] for the settings.
     pub async fn new(settings: Value) -> Self {
         let has_script = settings["javaScriptEnabled"] != false;
+        let is_firefox = settings["firefox"].is_string();
         let browser = Browser::with(DESKTOP, settings).await;
-        Self { browser, has_script, restored_pages: 0, navigations: 0 }
+        Self { browser, has_script, is_firefox, restored_pages: 0, navigations: 0 }
     }
 
     /// Logs Alice in, and opens a page.
@@ -126,6 +128,21 @@ impl Tab {
     pub async fn start_denial(&mut self, reason: &str) {
         self.set_denial_open(true).await;
         self.browser.run(&format!("await page.type('#reason', {})", Value::from(reason))).await;
+    }
+
+    /// Presses a form's button while the network is down, and then goes back from the browser's
+    /// error page. See [`Self::navigate`] for the result. Needs Playwright.
+    pub async fn send_without_network(&mut self, selector: &str) -> bool {
+        let drop_form = "await page.route('**', (route) => route.abort('internetdisconnected'));";
+        self.navigate(&format!("{drop_form} {}", press_enter(selector))).await;
+        assert_eq!(self.evaluate("location.protocol").await, "chrome-error:");
+        self.browser.run("await page.unroute('**')").await;
+        self.back().await
+    }
+
+    /// The text of the field for a denial, a stop or a resumption.
+    pub async fn reason(&mut self) -> Value {
+        self.evaluate("document.querySelector('#reason').value").await
     }
 
     pub async fn approve(&mut self) {

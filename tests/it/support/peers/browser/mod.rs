@@ -225,7 +225,10 @@ impl Browser {
     pub async fn picture(&mut self, name: &str) {
         let Ok(dir) = std::env::var("PICTURES") else { return };
         let path = Value::from(format!("{dir}/{name}.png"));
-        self.run(&format!("await page.screenshot({{ path: {path}, fullPage: true }})")).await;
+        self.run(&format!(
+            "await page.screenshot({{ path: {path}, fullPage: true, animations: 'disabled' }})"
+        ))
+        .await;
         // With its HTML, the stylesheet can be changed without a build.
         let html = self.run("return await page.content()").await;
         std::fs::write(format!("{dir}/{name}.html"), html.as_str().unwrap()).unwrap();
