@@ -2,4 +2,5 @@
 
 mod balancers;
 mod conformance;
+mod reviewer_example;
 mod rust;

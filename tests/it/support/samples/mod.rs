@@ -3,4 +3,5 @@
 pub mod budgets;
 pub mod history;
 pub mod orders;
+pub mod reviews;
 pub mod series;
