@@ -18,6 +18,7 @@ mod once;
 mod one_request;
 mod patroni;
 mod removed_approvers;
+mod reviewers;
 mod revocations;
 mod stricter_policy;
 pub mod support;

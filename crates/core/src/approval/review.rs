@@ -55,3 +55,18 @@ pub fn check(approval: &Approval) -> Result<(), Error> {
     };
     Err(Error::NotReviewable { reason })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_that_has_become_stale_needs_a_person() {
+        let mut approval = Approval::example().with_request(|request| request.is_reviewable = true);
+        assert_eq!(check(&approval), Ok(()));
+
+        approval.status.stale_time = Some(approval.request.create_time);
+
+        assert_eq!(check(&approval), Err(Error::NotReviewable { reason: "it is stale" }));
+    }
+}

@@ -143,3 +143,18 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
         assert!(why.contains(expected), "{why}");
     }
 }
+
+#[test]
+fn audit_finds_a_programs_approval_of_a_request_that_is_not_reviewable() {
+    for is_reviewable in [true, false] {
+        let mut events = events();
+        for Event { approval, .. } in &mut events {
+            Arc::make_mut(&mut approval.request).is_reviewable = is_reviewable;
+            for verdict in &mut approval.status.verdicts {
+                verdict.by_reviewer = true;
+            }
+        }
+
+        assert_eq!(audit_error(&events).contains("too few verdicts"), !is_reviewable);
+    }
+}

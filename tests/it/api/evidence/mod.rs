@@ -12,6 +12,7 @@ mod long_history;
 mod newer_server;
 mod owner_commands;
 mod receipts;
+mod reviewers;
 mod signing;
 mod tables;
 

@@ -35,6 +35,7 @@ mod lifecycle;
 mod observer;
 mod people;
 mod required_groups;
+mod reviewers;
 mod stolen_passkeys;
 mod world;
 

@@ -17,12 +17,14 @@ use crate::{
         budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
         gate::{GateOutcome, Require, RequireInputs},
         people::{Lapse, People},
+        review::ReviewHistory,
         series::{Series, SeriesKey},
         stop::Stop,
         transition::{Command, Transition},
         tree::{Change, Node, Tree},
     },
     error::Error,
+    test_util::example_principal,
 };
 
 /// Workspaces and their parents. All others are roots.
@@ -44,6 +46,10 @@ pub(super) struct World {
     pub(super) removed_passkeys: BTreeSet<Uuid>,
     /// What approvers have lost since their verdicts.
     pub(super) lapses: Vec<Lapse>,
+    /// The subject of the token that has the role `reviewer`.
+    pub(super) reviewer: Option<&'static str>,
+    /// When the database last failed over.
+    pub(super) history_change: Option<Timestamp>,
     /// The lifted denials, by the approval that was denied.
     pub(super) lifted_denials: BTreeMap<ApprovalKey, LiftedDenial>,
 }
@@ -81,6 +87,8 @@ impl World {
             series: BTreeMap::new(),
             removed_passkeys: BTreeSet::new(),
             lapses: Vec::new(),
+            reviewer: None,
+            history_change: None,
             lifted_denials: BTreeMap::new(),
         }
     }
@@ -101,7 +109,11 @@ impl World {
         first_id: u128,
     ) -> (Vec<Answer>, Vec<Entry>) {
         static UNLISTED: LazyLock<People> = LazyLock::new(People::default);
-        let people = &UNLISTED.with_lapses(self.lapses.clone());
+        let mut people = UNLISTED.with_lapses(self.lapses.clone());
+        if let Some(subject) = self.reviewer {
+            people = people.with_reviewers([example_principal(subject)].into());
+        }
+        let people = &people;
         let key = |index: &usize| self.approvals[*index].key();
         let paths = inputs.iter().map(|input| match input {
             Input::Deadlines(index) => {
@@ -303,7 +315,18 @@ impl World {
             is_workspace_deleted: node.is_some_and(|node| node.is_deleted),
             replay_cutoff: node.and_then(|node| node.replay_cutoff),
             pending: self.pending_with(call),
+            review_history: call.terms.allows_reviewer.then(|| self.review_history()),
             ..RequireInputs::default()
+        }
+    }
+
+    /// The models with a reviewer have only one operation.
+    fn review_history(&self) -> ReviewHistory {
+        let unused = self.approvals.iter().filter(|one| one.state() != State::Consumed);
+        let close_times = unused.filter_map(|one| Some(one.closing()?.time));
+        ReviewHistory {
+            last_setback: close_times.chain(self.history_change).max(),
+            has_open_approval: self.approvals.iter().any(|one| one.state().is_open()),
         }
     }
 

@@ -12,6 +12,7 @@ use crate::{Binding, Requirement};
 mod cases;
 mod errors;
 mod presentation;
+mod reviewers;
 
 /// A policy that uses every setting.
 const FULL_POLICY: &str = r#"

@@ -32,6 +32,7 @@ use crate::{
     requests::large_request,
     samples::{
         budgets::refund,
+        reviews,
         series::{HEADING, deploy, execute},
     },
     server::{policy_text, tokens_text},
@@ -71,6 +72,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     approve_locked(database, &alice, &backend.require_pending_id("w13", "delete_workspace").await)
         .await;
 
+    review(server, &backend).await;
     server.reload(&(policy_text() + &recipe("Budgets") + &recipe(HEADING)), &tokens_text()).await;
     backend.ask(refund("w1", 5.0)).await.unwrap();
     // The first run revokes the approval of the second, which starts a block.
@@ -123,6 +125,16 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
         SELECT count(*) FROM approval_authority.approvals
         WHERE namespace = 'default' AND state = 'PENDING' AND expire_time < clock_timestamp()";
     database.until_none(lapsed).await;
+}
+
+async fn review(server: &TestServer, backend: &Caller) {
+    server.reload(&reviews::policy(), &reviews::tokens()).await;
+    let id = backend.require_pending(reviews::staging("w80", "a")).await.id;
+    backend.withdraw(&id).await.unwrap();
+    let linter = server.caller(reviews::LINTER).await;
+    let in_one_workspace =
+        WatchApprovalsRequest { workspace_ids: vec!["w7".to_owned()], ..from(WatchStart::Pending) };
+    linter.watch(in_one_workspace).await.unwrap().message().await.unwrap();
 }
 
 async fn request_groups(store: &Store) {
