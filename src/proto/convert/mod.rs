@@ -1,20 +1,15 @@
 //! Converts domain values to protobuf messages.
 
-use approval_api::{
-    money::Unit,
-    names::{Namespace, Principal, WorkspaceId},
-    proto::{self, event::Subject},
-};
+use approval_api::{money::Unit, names::WorkspaceId, proto};
 use approval_core::{
     approval::{
-        Annotations, Approval, ApprovalView, CancelCause, Decision, Entry, EntryKind, EventKind,
-        Operation, OperationResult, State, Verdict,
+        Annotations, Approval, ApprovalView, CancelCause, Decision, Operation, OperationResult,
+        State, Verdict,
         budget::{BudgetUseEvent, Excess, ExcessCause},
         quorum::Missing,
         series::Run,
-        stop::{Stop, StopEvent, is_everywhere},
-        stop_visibility::AncestorMove,
-        workspace::{Tags, WorkspaceEvent, WorkspaceEventKind},
+        stop::Stop,
+        workspace::Tags,
     },
     error::Error,
 };
@@ -28,7 +23,15 @@ use approval_store::workspaces::Workspace;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
+pub(crate) use self::requester::{denial_for_requester, for_requester, hide_aliases};
+pub use self::{
+    events::{ancestor_move, entry_type, event, event_type, stop_of_event},
+    requester::hide_last_run,
+};
 use crate::proto::policy::{policy_change, presentation};
+
+mod events;
+mod requester;
 
 /// Converts an approval.
 ///
@@ -236,158 +239,6 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
     }
 }
 
-/// Removes the last run from an approval that its requester reads. The title may name the
-/// parameters of another requester's operation.
-pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
-    if approval.requested_by == reader.as_str()
-        && let Some(series) = &mut approval.series
-    {
-        series.last_run = None;
-    }
-}
-
-/// Removes the aliases from an approval that a requester reads. They are usually addresses, and an
-/// agent could use them to put pressure on its approvers.
-pub(crate) fn hide_aliases(approval: &mut proto::Approval) {
-    approval.requester_alias.clear();
-    approval.closed_by_alias.clear();
-    if let Some(follow_up) = &mut approval.follow_up {
-        follow_up.actor_alias.clear();
-    }
-    for verdict in &mut approval.verdicts {
-        verdict.approver_alias.clear();
-    }
-}
-
-/// An approval in the gate's response, which has no annotations, highlights or aliases.
-pub(crate) fn for_requester(
-    approval: &Approval,
-    policy: &Policy,
-) -> Result<proto::Approval, Error> {
-    let title = policy.title(&approval.request.operation);
-    let mut summary = without_highlights(approval, &Annotations::default(), policy, title);
-    hide_aliases(&mut summary);
-    with_context(summary, approval)
-}
-
-/// A denial in the gate's response to a call for `operation`.
-///
-/// If somebody else made the denied request, the caller learns only the decision. Even the context
-/// is the caller's own, because that of a proxied request has its sender's headers.
-pub(crate) fn denial_for_requester(
-    denial: &Approval,
-    operation: &Operation,
-    policy: &Policy,
-) -> Result<proto::Approval, Error> {
-    let mut denied = for_requester(denial, policy)?;
-    let Operation { requested_by, on_behalf_of, .. } = &denial.request.operation;
-    if *requested_by == operation.requested_by && *on_behalf_of == operation.on_behalf_of {
-        return Ok(denied);
-    }
-
-    // The other requester may have confirmed their own request.
-    denied.verdicts.retain(|verdict| verdict.decision() == proto::Decision::Deny);
-    Ok(proto::Approval {
-        workspace_id: operation.workspace_id.to_string(),
-        action: operation.action.to_string(),
-        context: Some(proto::context::object(&operation.context).map_err(Error::internal)?),
-        request_hash: operation.request_hash.to_string(),
-        title: policy.title(operation),
-        id: denied.id,
-        namespace: denied.namespace,
-        state: denied.state,
-        version: denied.version,
-        verdicts: denied.verdicts,
-        decide_time: denied.decide_time,
-        close_time: denied.close_time,
-        closed_by: denied.closed_by,
-        close_reason: denied.close_reason,
-        cooldown_end_time: denied.cooldown_end_time,
-        change_requested: denied.change_requested,
-        ..Default::default()
-    })
-}
-
-/// Converts an entry of a log.
-///
-/// # Errors
-///
-/// Fails if its stored context is not JSON, which would be a bug.
-pub fn event(
-    namespace: &Namespace,
-    revision: i64,
-    entry: &Entry,
-    annotations: &Annotations,
-    policy: &Policy,
-) -> Result<proto::Event, Error> {
-    let mut workspace_id = entry.workspace_id().to_string();
-    let mut actor_alias = String::new();
-    let (actor, note, subject) = match entry {
-        Entry::Approval(event) => {
-            let subject = Subject::Approval(approval(&event.approval, annotations, policy)?);
-            actor_alias = name(event.alias());
-            (name(event.actor.as_ref()), name(event.reason()), subject)
-        }
-        Entry::BudgetUsed(event) => {
-            (event.actor.to_string(), String::new(), Subject::BudgetUse(budget_use(event, policy)?))
-        }
-        Entry::Stop(event) => {
-            let stop = stop_of_event(namespace, event);
-            workspace_id.clone_from(&stop.workspace_id);
-            actor_alias = name(event.actor_alias.as_ref());
-            (event.actor.to_string(), event.reason.to_string(), Subject::Stop(stop))
-        }
-        Entry::Workspace(event) => {
-            let workspace = workspace_of_event(namespace, event);
-            (event.actor.to_string(), String::new(), Subject::Workspace(workspace))
-        }
-    };
-
-    Ok(proto::Event {
-        revision,
-        r#type: entry_type(entry.kind()).into(),
-        actor,
-        actor_alias,
-        time: Some(timestamp(entry.time())),
-        namespace: namespace.to_string(),
-        workspace_id,
-        note,
-        subject: Some(subject),
-    })
-}
-
-/// A move, as the subscribers of the workspace's descendants get it.
-pub fn ancestor_move(namespace: &Namespace, revision: i64, moved: &AncestorMove) -> proto::Event {
-    let ancestor = match &moved.details {
-        Some(event) => workspace_of_event(namespace, event),
-        None => proto::Workspace {
-            namespace: namespace.to_string(),
-            id: moved.workspace_id.to_string(),
-            ..Default::default()
-        },
-    };
-    proto::Event {
-        revision,
-        r#type: proto::EventType::WorkspaceMoved.into(),
-        actor: name(moved.details.as_ref().map(|event| &event.actor)),
-        time: Some(timestamp(moved.time)),
-        namespace: namespace.to_string(),
-        workspace_id: moved.workspace_id.to_string(),
-        subject: Some(Subject::Ancestor(ancestor)),
-        ..Default::default()
-    }
-}
-
-fn workspace_of_event(namespace: &Namespace, event: &WorkspaceEvent) -> proto::Workspace {
-    proto::Workspace {
-        namespace: namespace.to_string(),
-        id: event.workspace_id.to_string(),
-        parent_id: name(event.parent_id.as_ref()),
-        tags: Some(tags(&event.tags)),
-        display_name: String::new(),
-    }
-}
-
 pub fn stop(stop: &Stop) -> proto::Stop {
     let workspace = (!stop.is_everywhere()).then_some(&stop.workspace_id);
     proto::Stop {
@@ -401,18 +252,6 @@ pub fn stop(stop: &Stop) -> proto::Stop {
         stop_time: Some(timestamp(stop.stop_time)),
         workspace_unregistered: None,
         resumption: None,
-    }
-}
-
-/// The id and the target of the stop that an event is about.
-pub fn stop_of_event(namespace: &Namespace, event: &StopEvent) -> proto::Stop {
-    let workspace = (!is_everywhere(&event.workspace_id)).then_some(&event.workspace_id);
-    proto::Stop {
-        id: event.stop_id.to_string(),
-        namespace: namespace.to_string(),
-        workspace_id: name(workspace),
-        requester: name(event.requester.as_ref()),
-        ..Default::default()
     }
 }
 
@@ -484,41 +323,6 @@ pub fn workspace(workspace: &Workspace) -> proto::Workspace {
 
 fn tags(tags: &Tags) -> proto::WorkspaceTags {
     proto::WorkspaceTags { names: tags.iter().map(ToString::to_string).collect() }
-}
-
-pub fn entry_type(kind: EntryKind) -> proto::EventType {
-    match kind {
-        EntryKind::Approval(kind) => event_type(kind),
-        EntryKind::BudgetUsed => proto::EventType::BudgetUsed,
-        EntryKind::Stopped => proto::EventType::Stopped,
-        EntryKind::Resumed => proto::EventType::Resumed,
-        EntryKind::Workspace(kind) => match kind {
-            WorkspaceEventKind::Created => proto::EventType::WorkspaceCreated,
-            WorkspaceEventKind::Moved => proto::EventType::WorkspaceMoved,
-            WorkspaceEventKind::TagsChanged => proto::EventType::WorkspaceTagsChanged,
-            WorkspaceEventKind::Deleted => proto::EventType::WorkspaceDeleted,
-        },
-    }
-}
-
-pub fn event_type(kind: EventKind) -> proto::EventType {
-    match kind {
-        EventKind::Requested => proto::EventType::Requested,
-        EventKind::Escalated => proto::EventType::Escalated,
-        EventKind::Reviewed => proto::EventType::Reviewed,
-        EventKind::Approved => proto::EventType::Approved,
-        EventKind::Denied => proto::EventType::Denied,
-        EventKind::Consumed => proto::EventType::Consumed,
-        EventKind::Expired => proto::EventType::Expired,
-        EventKind::Withdrawn => proto::EventType::Withdrawn,
-        EventKind::Revoked => proto::EventType::Revoked,
-        EventKind::Cancelled => proto::EventType::Cancelled,
-        EventKind::ResultReported => proto::EventType::ResultReported,
-        EventKind::ReasonAdded => proto::EventType::ReasonAdded,
-        EventKind::DenialLifted => proto::EventType::DenialLifted,
-        EventKind::MarkedStale => proto::EventType::MarkedStale,
-        EventKind::VerdictVoided => proto::EventType::VerdictVoided,
-    }
 }
 
 fn state(state: State) -> proto::ApprovalState {
