@@ -1,6 +1,6 @@
-//! The tests' principals, and their calls.
+//! The calls of the tests' principals.
 
-use std::{fmt::Debug, net::SocketAddr};
+use std::net::SocketAddr;
 
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
@@ -21,88 +21,20 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 use tonic_prost::ProstCodec;
-use tonic_types::StatusExt;
 
 use crate::{
     poll::{eventually, until_some},
     requests::in_namespace,
 };
 
+pub use self::{
+    answers::{assert_error, assert_stopped, id, outcome_and_state, refusal},
+    principals::{BINDINGS, SUBJECTS, binding},
+};
 pub use crate::server::TestServer;
 
-/// The tests' subjects. Each token is the subject followed by `-token-for-tests`.
-pub const SUBJECTS: &[(&str, &[&str])] = &[
-    ("backend", &[]),
-    ("backend-2", &[]),
-    ("alice", &["approvers"]),
-    ("bob", &["approvers"]),
-    ("carol", &["approvers"]),
-    ("viewer", &[]),
-    ("admin", &[]),
-    ("stranger", &[]),
-    ("acme-only", &[]),
-    ("tree-approver", &[]),
-    ("secrets-approver", &[]),
-];
-
-/// The tests' policy: the sample actions, and a role for each of those above but the stranger.
-pub const BINDINGS: &str = r#"
-[[bindings]]
-role = "requester"
-principals = ["tokens:backend", "tokens:backend-2"]
-namespaces = ["*"]
-workspaces = ["*"]
-
-[[bindings]]
-role = "approver"
-groups = ["tokens:approvers"]
-namespaces = ["*"]
-workspaces = ["*"]
-actions = ["*"]
-
-[[bindings]]
-role = "viewer"
-principals = ["tokens:viewer"]
-namespaces = ["*"]
-workspaces = ["*"]
-
-[[bindings]]
-role = "admin"
-principals = ["tokens:admin"]
-namespaces = ["*"]
-workspaces = ["*"]
-
-[[bindings]]
-role = "approver"
-principals = ["tokens:acme-only"]
-namespaces = ["acme"]
-workspaces = ["*"]
-actions = ["*"]
-
-[[bindings]]
-role = "approver"
-principals = ["tokens:tree-approver"]
-workspaces = ["tree"]
-actions = ["*"]
-
-[[bindings]]
-role = "approver"
-principals = ["tokens:secrets-approver"]
-workspaces = ["*"]
-actions = ["secret_write"]
-"#;
-
-/// A binding for one subject, to append to a policy. `rest` has its scope.
-pub fn binding(role: &str, subject: &str, rest: &str) -> String {
-    format!(
-        r#"
-        [[bindings]]
-        role = "{role}"
-        principals = ["tokens:{subject}"]
-        {rest}
-"#
-    )
-}
+mod answers;
+mod principals;
 
 /// Adds a caller's credential to each call.
 #[derive(Clone)]
@@ -536,40 +468,4 @@ pub fn context(members: &[(&str, f64)]) -> proto::Struct {
         ((*name).to_owned(), prost_types::Value { kind })
     });
     prost_types::Struct { fields: fields.collect() }.into()
-}
-
-/// The id in a gate's answer.
-pub fn id(answer: &RequireApprovalResponse) -> String {
-    answer.approval.as_ref().unwrap().id.clone()
-}
-
-/// The answer's outcome and the state of its approval.
-pub fn outcome_and_state(answer: &RequireApprovalResponse) -> (Outcome, ApprovalState) {
-    let approval = answer.approval.as_ref().unwrap();
-    (answer.outcome(), approval.state())
-}
-
-/// The code of a status and the reason in its details.
-pub fn refusal(status: &Status) -> (Code, String) {
-    let details = status.get_error_details();
-    let reason = details.error_info().map(|info| info.reason.clone()).unwrap_or_default();
-    (status.code(), reason)
-}
-
-/// Asserts that a call failed with this code, and with this reason in its `ErrorInfo`.
-#[track_caller]
-pub fn assert_error<T: Debug>(result: Result<T, Status>, code: Code, reason: &str) -> Status {
-    let status = result.expect_err("the call should have failed");
-    let (actual_code, actual_reason) = refusal(&status);
-
-    assert_eq!(actual_reason, reason, "{status:?}");
-    assert_eq!(actual_code, code, "{status:?}");
-    status
-}
-
-/// Asserts that a call was refused because of a stop that Alice made with [`Caller::stop`].
-#[track_caller]
-pub fn assert_stopped<T: Debug>(result: Result<T, Status>) {
-    let status = assert_error(result, Code::FailedPrecondition, "STOPPED");
-    assert!(status.message().contains("tokens:alice: an agent runs wild"), "{status:?}");
 }
