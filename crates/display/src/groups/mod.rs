@@ -82,7 +82,10 @@ fn heading_with(
     alias: &str,
     name: fn(&str) -> String,
 ) -> String {
-    let action = super::capitalised(&first.action.replace('_', " "));
+    let action = match first.display_hints.as_ref().map(|hints| hints.action_label.as_str()) {
+        Some("") | None => super::capitalised(&first.action.replace('_', " ")),
+        Some(label) => label.to_owned(),
+    };
     let requester = match first.on_behalf_of.as_str() {
         "" => join_names(super::subject(principal), alias, "", name),
         _ if is_for_reader(first) => "your agent".to_owned(),

@@ -58,6 +58,8 @@ struct PendingListPage {
     can_select: bool,
     /// How many large requests are not listed.
     omitted: usize,
+    /// See [`choose_workspace::similar`].
+    similar_workspaces: Vec<(String, String)>,
     /// The link to older requests, if there are more.
     older: Option<String>,
     /// Other namespaces in which something is pending, with their lists.
@@ -107,7 +109,9 @@ async fn render_page(
     let other_namespaces = inbox.other_namespaces(user).await?;
 
     let found = inbox
-        .find_pending(user, filter, before, &query.words, |one| query.matches_requester(one))
+        .find_pending(user, filter, before, &query.search_terms(), |one| {
+            query.matches_requester(one)
+        })
         .await;
     let found = match found {
         Ok(found) => found,
@@ -158,7 +162,14 @@ async fn render_page(
     let link_to = |number| query.page_link(namespace, number);
     let paging = Paging::cut(&mut mine, &mut others, query.page_number(), link_to);
 
+    let similar_workspaces = if mine.is_empty() && others.is_empty() {
+        choose_workspace::similar(inbox, user, "/", &query.workspace, &fields).await
+    } else {
+        Vec::new()
+    };
+
     let page = PendingListPage {
+        similar_workspaces,
         layout: user.layout(title, "/"),
         words: query.words.to_string(),
         filters,
