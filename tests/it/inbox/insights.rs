@@ -1,6 +1,6 @@
 //! The Insights page.
 
-use approval_client::proto::ApprovalState;
+use approval_client::proto::{ApprovalState, OperationResult};
 use serde_json::{Value, json};
 
 use super::{
@@ -198,10 +198,56 @@ async fn figure_links_to_its_rows_with_a_filter_of_the_same_name() {
         return [result, await box.isVisible() && await box.isChecked()]";
     assert_eq!(browser.run(filters).await, json!(["Expired undecided", true]));
 
-    browser.run("await page.locator('[name=state]').selectOption({ label: 'Expired, approved or not' })").await;
+    browser.run("await page.locator('[name=state]').selectOption({ label: 'Expired' })").await;
     browser.press("button", "Apply").await;
     browser.see("Delete workspace w2").await;
     assert_eq!(browser.run(LISTED_WORKSPACES).await, json!(["w2", "w1"]));
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn every_run_has_a_linked_result_in_a_table_that_fits_a_phone() {
+    const ACTION: &str = "rotate_production_signing_keys";
+    let site = OidcInbox::with_policy(&format!("[actions.{ACTION}]")).await;
+    let bob = site.process.caller("bob").await;
+    let mut ids = Vec::new();
+    for workspace in ["w1", "w2", "w3", "w4", "w5"] {
+        ids.push(site.backend.obtain_approval(&bob, request(workspace, ACTION)).await);
+        site.backend.require_approved(request(workspace, ACTION)).await;
+    }
+    site.backend.report(&ids[0], OperationResult::Succeeded, "").await.unwrap();
+    site.backend.report(&ids[1], OperationResult::Failed, "").await.unwrap();
+    let mut browser = Browser::new(DESKTOP).await;
+    site.log_in(&mut browser, "alice", "/insights").await;
+
+    let row = last_row(&mut browser, "What ran, by action").await;
+    for (heading, count) in [
+        ("Approved and used", "5"),
+        ("Used and succeeded", "1"),
+        ("Used and failed", "1"),
+        ("Result unknown", "0"),
+        ("Result not reported", "3"),
+    ] {
+        assert_eq!(row[heading], count, "{heading}");
+    }
+
+    let layout = "const table = page.getByRole('region', { name: 'What ran' });
+        const lines = await table.locator('tbody th span').evaluate((name) =>
+            Math.round(name.offsetHeight / parseFloat(getComputedStyle(name).lineHeight)));
+        const scrolls = await table.evaluate((it) => it.scrollWidth > it.clientWidth);
+        return [lines, scrolls, await page.getByText('Scroll sideways').last().isVisible()]";
+    browser.picture("insights-results-desktop").await;
+    assert_eq!(browser.run(layout).await, json!([1, false, false]));
+    browser.run("await page.setViewportSize({ width: 430, height: 844 })").await;
+    browser.picture("insights-results-phone").await;
+    assert_eq!(browser.run(layout).await, json!([1, true, true]));
+
+    for (column, expected) in [(3, json!(["w1"])), (6, json!(["w5", "w4", "w3"]))] {
+        browser.open(&site.url("/insights")).await;
+        let link = format!("[aria-label^=\"What ran\"] td:nth-child({column}) a");
+        browser.run(&format!("await page.locator('{link}').dispatchEvent('click')")).await;
+        assert_eq!(browser.run(LISTED_WORKSPACES).await, expected);
+    }
 }
 
 #[tokio::test]

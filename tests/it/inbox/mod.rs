@@ -19,6 +19,7 @@ mod history;
 mod http_requests;
 mod insights;
 mod large_contexts;
+mod legibility;
 mod long_requests;
 mod lost_commits;
 mod nginx;

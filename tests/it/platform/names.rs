@@ -62,9 +62,8 @@ async fn lead_stops_a_workspace_by_its_name() {
     phone.run("await page.getByText('One workspace').click()").await;
     phone.run("await page.getByLabel('name or id').fill('Vision-Prod')").await;
     phone.press("button", "Continue").await;
-    phone.see("Which workspace").await;
-    assert_text(&phone.text().await, &[VISION], &[RESEARCH_VISION, "Research"]);
-    phone.press("button", VISION).await;
+    phone.see("Stop everything in #3d8e61b7 (vision-prod)").await;
+    assert_text(&phone.text().await, &[], &[RESEARCH_VISION, "Research"]);
     phone.run("await page.getByLabel('Reason for stopping').fill('It deletes datasets')").await;
     phone.press("button", "Stop everything in #3d8e61b7 (vision-prod)").await;
     phone.see("Stopped: everything in #3d8e61b7 (vision-prod)").await;

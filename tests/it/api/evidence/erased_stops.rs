@@ -1,5 +1,6 @@
 //! `erase` removes the names and the reasons of a resumed stop, and the log still verifies.
 
+use approval_client::proto::ListStopsRequest;
 use approval_evidence::VerifyError;
 
 use super::{SigningDeployment, alterations::DISABLE_PROTECTIONS};
@@ -36,6 +37,9 @@ async fn stop_is_erased_only_once_it_refuses_nothing() {
     erase(&site, &id).await.unwrap();
 
     assert_eq!(site.database.count(COUNT_NAMES).await, 0);
+    let past = ListStopsRequest { resumed: true, ..Default::default() };
+    let listed = alice.approvals.clone().list_stops(past).await.unwrap().into_inner().stops;
+    assert!(listed[0].resumption.as_ref().unwrap().erased);
     assert!(erase(&site, &id).await.unwrap_err().contains("already erased"));
     let tree = site.until_signed().await;
     assert_eq!(site.audit(&site.database.store(), &tree).await.unwrap().erased, 2);

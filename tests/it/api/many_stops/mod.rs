@@ -6,6 +6,7 @@ use tonic::Status;
 use crate::{database::Database, harness::Caller};
 
 mod limit;
+mod past;
 mod queue;
 mod reads;
 mod reasons;

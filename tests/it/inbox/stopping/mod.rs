@@ -4,6 +4,7 @@ use reqwest::StatusCode;
 
 use super::{OidcInbox, reading::Reader};
 
+mod history;
 mod pages;
 mod phone;
 mod typed_names;

@@ -11,23 +11,23 @@ use crate::{
     requests::{delete_workspace, for_person, ungated},
 };
 
-async fn sign_in(site: &OidcInbox, group: &str, path: &str) -> Browser {
+pub(super) async fn sign_in(site: &OidcInbox, group: &str, path: &str) -> Browser {
     let mut phone = Browser::new(PHONE).await;
     *site.provider.forged.lock() = json!({ "groups": [group] });
     site.log_in(&mut phone, "alice", path).await;
     phone
 }
 
-async fn type_reason(phone: &mut Browser, reason: &str) {
+pub(super) async fn type_reason(phone: &mut Browser, reason: &str) {
     phone.run(&format!("await page.getByLabel('Reason for').fill('{reason}')")).await;
 }
 
-async fn typed_reason(phone: &mut Browser) -> Value {
+pub(super) async fn typed_reason(phone: &mut Browser) -> Value {
     phone.run("return await page.getByLabel('Reason for').inputValue()").await
 }
 
 /// Checks that the first screen has some texts in this order, and that the page is accessible.
-async fn check_screen(phone: &mut Browser, picture: &str, shown: &[&str]) {
+pub(super) async fn check_screen(phone: &mut Browser, picture: &str, shown: &[&str]) {
     phone.picture(picture).await;
     check(&phone.text_on_screen().await, shown, &[]);
     phone.check().await;

@@ -12,8 +12,9 @@ use std::{
 use approval_client::{
     Operation, User,
     proto::{
-        Approval, ApprovalState, NAMESPACE_KEY, Namespaced, Outcome, RequireApprovalRequest,
-        RequireApprovalResponse, WatchApprovalsRequest, WatchApprovalsResponse,
+        Approval, ApprovalState, ListStopsRequest, ListStopsResponse, NAMESPACE_KEY, Namespaced,
+        Outcome, RequireApprovalRequest, RequireApprovalResponse, WatchApprovalsRequest,
+        WatchApprovalsResponse,
     },
 };
 use futures_util::{StreamExt, future::BoxFuture, stream, stream::BoxStream};
@@ -54,7 +55,8 @@ fn render_page(response: http::Response<Body>) -> http::Response<Body> {
     page.body(Body::new(body)).unwrap()
 }
 
-/// A fake server. It answers RequireApproval and WatchApprovals, and remembers the former.
+/// A fake server. It answers RequireApproval and WatchApprovals, and remembers the former. It
+/// lists no stops, and like version 0.2.0 ignores `resumed`.
 #[derive(Clone)]
 pub struct Fake {
     pub address: SocketAddr,
@@ -223,6 +225,15 @@ impl ServerStreamingService<WatchApprovalsRequest> for Fake {
     }
 }
 
+impl UnaryService<ListStopsRequest> for Fake {
+    type Response = ListStopsResponse;
+    type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
+
+    fn call(&mut self, _: Request<ListStopsRequest>) -> Self::Future {
+        Box::pin(async { Ok(Response::new(ListStopsResponse::default())) })
+    }
+}
+
 impl NamedService for Fake {
     const NAME: &'static str = "approvals.v1.ApprovalService";
 }
@@ -241,7 +252,13 @@ impl Service<http::Request<Body>> for Fake {
         Box::pin(async move {
             Ok(render_page(match request.uri().path().rsplit('/').next() {
                 Some("RequireApproval") => {
-                    Grpc::new(ProstCodec::default()).unary(fake, request).await
+                    let codec =
+                        ProstCodec::<RequireApprovalResponse, RequireApprovalRequest>::default();
+                    Grpc::new(codec).unary(fake, request).await
+                }
+                Some("ListStops") => {
+                    let codec = ProstCodec::<ListStopsResponse, ListStopsRequest>::default();
+                    Grpc::new(codec).unary(fake, request).await
                 }
                 Some("WatchApprovals") => {
                     Grpc::new(ProstCodec::default()).server_streaming(fake, request).await

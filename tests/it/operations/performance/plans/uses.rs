@@ -168,6 +168,8 @@ async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) 
     let stop_id = stopped.stop.unwrap().id;
     let resume = ResumeRequest { stop_id, reason: "a test".to_owned(), ..Default::default() };
     alice.approvals.clone().resume(resume).await.unwrap();
+    let past = ListStopsRequest { resumed: true, ..Default::default() };
+    alice.approvals.clone().list_stops(past).await.unwrap();
 }
 
 /// Approves what somebody else has locked: that batch waits.
