@@ -128,7 +128,14 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 		host = "127.0.0.1"
 	}
 
-	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(c.DialOptions, options)...)
+	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(staticWindows, c.DialOptions, options)...)
+}
+
+// staticWindows are the flow-control windows of the Rust client. To size its default windows, gRPC
+// answers each response with a ping, which wakes both sides twice more for every call.
+var staticWindows = []grpc.DialOption{
+	grpc.WithStaticStreamWindowSize(64 << 10),
+	grpc.WithStaticConnWindowSize(16 << 20),
 }
 
 // parseEndpoint accepts an address on this machine without a scheme, because
