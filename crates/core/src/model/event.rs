@@ -284,9 +284,8 @@ mod tests {
 
     #[test]
     fn the_schema_knows_each_kind() {
-        let schema = include_str!("../../../../migrations/V1__schema/02_logs.sql");
-        let known =
-            schema.split("CONSTRAINT ").find(|check| check.starts_with("events_type_check"));
+        let schema = include_str!("../../../../migrations/V12__cached_checks.sql");
+        let known = schema.split("CREATE FUNCTION ").find(|code| code.starts_with("check_event()"));
         for kind in EventKind::ALL {
             assert!(known.unwrap().contains(&format!("'{}'", kind.as_str())), "{kind:?}");
             assert_eq!(serde_json::json!(kind), kind.as_str());

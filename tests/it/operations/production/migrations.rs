@@ -146,7 +146,7 @@ async fn the_schema_refuses_impossible_states() {
             format!("UPDATE approval_authority.approvals SET {set} WHERE id = $1::text::uuid");
         let refused = client.execute(&update, &[&id(&held)]).await.expect_err(set);
         let refused = refused.as_db_error().and_then(|db| db.constraint()).map(str::to_owned);
-        // Where several are broken, PostgreSQL names the first by name.
+        // Where several are broken, `check_approval` names the first.
         assert_eq!(refused.as_deref(), Some(constraint), "{set}");
     }
 
