@@ -324,6 +324,7 @@ def check(receipt, keys, passkeys):
             details["cause"] = " ".join(event["cancellation"].values())
         if event["type"] == "BUDGET_USED":
             details = {name: {**event, **private}.get(name) for name in USE_FIELDS}
+        details["decided by a program"] = [v["approver"] for v in private.get("verdicts", []) if v.get("by_reviewer")]
         verdicts = [f"{v['approver']}: {v['decision']} {v['reason']}" for v in private.get("verdicts", [])]
         for name, value in {**details, "verdicts": verdicts, "note": private.get("note")}.items():
             if value not in (None, "", []):

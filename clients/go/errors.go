@@ -3,6 +3,7 @@ package approvals
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "example.com/approvals/approvalsv1"
@@ -54,10 +55,10 @@ func (p *Pending) message(advice string) string {
 		message += fmt.Sprintf(" (approvers decide at %s)", p.URL)
 	}
 	if question := p.RequestedChange(); question != "" {
-		return message + ". " + askedForChange(question, advice)
+		return message + ". " + askedForChange(p.Approval, question, advice)
 	}
 	if reason := p.Approval.GetPreviousDenialReason(); reason != "" {
-		return fmt.Sprintf("%s. An approver denied the previous request: %q.", message, reason)
+		return fmt.Sprintf("%s. %s denied the previous request: %q.", message, author(p.Approval), reason)
 	}
 	return message
 }
@@ -69,8 +70,20 @@ const (
 	adviceWithWithdrawal    = "Change the call, do what they asked, or withdraw the request."
 )
 
-func askedForChange(question, advice string) string {
-	return fmt.Sprintf("An approver asked for a change: %q. %s", question, advice)
+func askedForChange(approval *pb.Approval, question, advice string) string {
+	return fmt.Sprintf("%s asked for a change: %q. %s", author(approval), question, advice)
+}
+
+func author(approval *pb.Approval) string {
+	if isFromProgram(approval) {
+		return "A program"
+	}
+	return "An approver"
+}
+
+// isFromProgram reports whether a reviewer denied this request, or the one that it repeats.
+func isFromProgram(approval *pb.Approval) bool {
+	return approval.GetPreviousDenialByReviewer() || slices.ContainsFunc(approval.GetVerdicts(), (*pb.Verdict).GetByReviewer)
 }
 
 // Denied is the error after an approver denied the request.
@@ -83,7 +96,10 @@ type Denied struct {
 
 func (d *Denied) Error() string {
 	if question := d.RequestedChange(); question != "" {
-		return fmt.Sprintf("approval %s was sent back. %s", d.Approval.GetId(), askedForChange(question, adviceWithoutWithdrawal))
+		return fmt.Sprintf("approval %s was sent back. %s", d.Approval.GetId(), askedForChange(d.Approval, question, adviceWithoutWithdrawal))
+	}
+	if isFromProgram(d.Approval) {
+		return fmt.Sprintf("approval %s was denied by a program: %s", d.Approval.GetId(), d.Reason())
 	}
 	return fmt.Sprintf("approval %s was denied: %s", d.Approval.GetId(), d.Reason())
 }

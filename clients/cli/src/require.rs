@@ -443,7 +443,8 @@ pub(super) fn describe_outcome(
                 return (Some(Exit::Refused), format!("sent back: {what}. {question}\n"));
             }
 
-            let why = after(": ", &Visible(denied.reason()).to_string());
+            let by = if denied.approval.is_decided_by_reviewer() { " (by a program)" } else { "" };
+            let why = by.to_owned() + &after(": ", &Visible(denied.reason()).to_string());
             let end = Timestamp::now().as_second() + denied.retry_after.as_secs().cast_signed();
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));
             let text = if denied.retry_after.is_zero() {

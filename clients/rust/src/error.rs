@@ -87,6 +87,9 @@ impl fmt::Display for Denied {
         let id = &self.approval.id;
         match question::sentences(&self.approval, question::ADVICE) {
             Some(sentences) => write!(f, "approval {id} was sent back. {sentences}"),
+            None if self.approval.is_decided_by_reviewer() => {
+                write!(f, "approval {id} was denied by a program: {}", Sentence(self.reason()))
+            }
             None => write!(f, "approval {id} was denied: {}", Sentence(self.reason())),
         }
     }

@@ -2,7 +2,7 @@
 
 import { type JsonObject, toJson } from "@bufbuild/protobuf";
 import { type Approval, ApprovalSchema, Decision } from "./proto.js";
-import { ADVICE, ADVICE_WITH_WITHDRAWAL, asked, pendingMessage } from "./question.js";
+import { ADVICE, ADVICE_WITH_WITHDRAWAL, asked, isFromProgram, pendingMessage } from "./question.js";
 
 /**
  * The base of all errors. After any of them, do not execute the operation. It includes outages and
@@ -54,7 +54,8 @@ export class Denied extends ApprovalError {
     readonly retryAfter: number,
   ) {
     const reason = approval.verdicts.find((verdict) => verdict.decision === Decision.DENY)?.reason ?? "";
-    const verdict = approval.changeRequested ? `sent back. ${asked(reason, ADVICE)}` : `denied: ${reason}`;
+    const denied = isFromProgram(approval) ? "denied by a program" : "denied";
+    const verdict = approval.changeRequested ? `sent back. ${asked(approval, reason, ADVICE)}` : `${denied}: ${reason}`;
     super(`approval ${approval.id} was ${verdict}`);
     this.reason = reason;
     this.requestedChange = approval.changeRequested ? reason : "";

@@ -7,15 +7,24 @@ export const ADVICE = "Change the call, or do what they asked before you repeat 
 
 export const ADVICE_WITH_WITHDRAWAL = "Change the call, do what they asked, or withdraw the request.";
 
+/** Whether a reviewer denied this request, or the one that it repeats. */
+export function isFromProgram(approval: Approval): boolean {
+  return approval.previousDenialByReviewer || approval.verdicts.some((verdict) => verdict.byReviewer);
+}
+
+function author(approval: Approval): string {
+  return isFromProgram(approval) ? "A program" : "An approver";
+}
+
 /** The quotation is on one line, and cannot close its own quotes. */
-export function asked(question: string, advice: string): string {
-  return `An approver asked for a change: ${JSON.stringify(question)}. ${advice}`;
+export function asked(approval: Approval, question: string, advice: string): string {
+  return `${author(approval)} asked for a change: ${JSON.stringify(question)}. ${advice}`;
 }
 
 /** The message about a pending request, with this advice about any question. */
 export function pendingMessage(approval: Approval, url: string, advice: string): string {
   const pending = `approval ${approval.id} is pending${url && ` (approvers decide at ${url})`}`;
   const reason = approval.previousDenialReason;
-  if (approval.previousChangeRequested) return `${pending}. ${asked(reason, advice)}`;
-  return reason ? `${pending}. An approver denied the previous request: ${JSON.stringify(reason)}.` : pending;
+  if (approval.previousChangeRequested) return `${pending}. ${asked(approval, reason, advice)}`;
+  return reason ? `${pending}. ${author(approval)} denied the previous request: ${JSON.stringify(reason)}.` : pending;
 }

@@ -342,9 +342,12 @@ mod tests {
     }
 
     #[test]
-    fn last_column_tells_a_question_from_a_denial() {
+    fn last_columns_tell_a_question_from_a_denial() {
         let last: Vec<_> = columns().skip(REPORTED_COLUMN - 1).collect();
-        assert_eq!(last, ["requester_alias", "result_reported_utc", "change_requested"]);
+        assert_eq!(
+            last,
+            ["requester_alias", "result_reported_utc", "change_requested", "by_reviewer"]
+        );
 
         for (state, change_requested, expected) in [
             (ApprovalState::Denied, true, "true"),
@@ -354,8 +357,11 @@ mod tests {
             let approval = Approval { state: state.into(), change_requested, ..Default::default() };
             let record = HistoryRecord::Approval(&approval);
             let line = String::from_utf8(rows(&[record]).unwrap()).unwrap();
-            assert!(line.ends_with(&format!(",\"{expected}\"\r\n")), "{line}");
-            assert_eq!(cells(record).unwrap().pop(), Some(Cell::Text(expected.to_owned())));
+            assert!(line.ends_with(&format!(",\"{expected}\",\"\"\r\n")), "{line}");
+            assert_eq!(
+                cells(record).unwrap()[REPORTED_COLUMN + 1],
+                Cell::Text(expected.to_owned())
+            );
         }
     }
 

@@ -57,8 +57,10 @@ class Denied(ApprovalError):
 
     def __str__(self) -> str:
         if self.approval.change_requested:
-            return f"approval {self.approval.id} was sent back. {question.asked(self.reason, question.ADVICE)}"
-        return f"approval {self.approval.id} was denied: {self.reason}"
+            asked = question.asked(self.approval, self.reason, question.ADVICE)
+            return f"approval {self.approval.id} was sent back. {asked}"
+        by = " by a program" if question.is_from_program(self.approval) else ""
+        return f"approval {self.approval.id} was denied{by}: {self.reason}"
 
 
 class _CallError(ApprovalError):
