@@ -10,8 +10,9 @@ use memchr::memchr2_iter;
 
 use crate::{
     encoding::{COLOUR, after_escape},
-    names::{Place, ends_with_any, is_name_char, is_secret},
-    pairs, sql,
+    names::{Place, ends_with_any, is_name_char, is_secret, name_before},
+    pairs::{self, is_field_gap},
+    sql,
     values::{has_both_cases, has_letters_and_digits, is_doubtful, is_named_secret, is_random},
 };
 
@@ -53,15 +54,6 @@ pub(crate) fn find(text: &str) -> Vec<Assignment> {
         }
     }
     found
-}
-
-/// The name that ends before `end`. It can be empty.
-fn name_before(text: &str, end: usize) -> Range<usize> {
-    let bytes = text.as_bytes();
-    let is_padding = |byte: &&u8| matches!(byte, b' ' | b'"' | b'\'' | b'\\' | b'\x1b');
-    let end = end - bytes[..end].iter().rev().take_while(is_padding).count();
-    let length = bytes[..end].iter().rev().take_while(|byte| is_name_char(**byte as char)).count();
-    end - length..end
 }
 
 fn is_secret_name(text: &str, name: &Range<usize>, separator: usize) -> bool {
@@ -107,11 +99,6 @@ fn paired(text: &str, start: usize, separator: usize) -> Option<Assignment> {
     let value = value_after(text, separator)?;
     pairs::is_secret(&text[name.clone()], &text[value.clone()])
         .then_some(Assignment { name, value })
-}
-
-/// Whether a character can stand between two fields of one object, even in a diff.
-fn is_field_gap(character: char) -> bool {
-    character.is_whitespace() || "\"',&+\\\x1b".contains(character)
 }
 
 fn label_before(text: &str, start: usize) -> Option<Range<usize>> {
@@ -162,7 +149,7 @@ impl Assignment {
         }
 
         let is_plain_secret = is_setting || is_word && has_letters_and_digits(value);
-        if is_plain_secret && !(is_quoted && sql::may_close_string(text, self.value.start - 1)) {
+        if is_plain_secret && !(is_quoted && sql::follows_open_quote(text, self.value.start - 1)) {
             Some(self)
         } else if is_plain_secret || is_quoted && is_word && is_password_without_digits(name, value)
         {

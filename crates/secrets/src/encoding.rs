@@ -34,6 +34,10 @@ pub(crate) fn after_escape(text: &str, start: usize) -> usize {
     start + usize::from(is_escape)
 }
 
+pub(crate) fn decoded(text: &str) -> Cow<'_, str> {
+    Decoded::new(text).map_or(text.into(), |decoded| decoded.text.into())
+}
+
 /// A percent-decoded text, whose places can be mapped back to the original.
 pub(crate) struct Decoded {
     /// Every byte outside ASCII is `~`, which is part of a password, but of no name or prefix.

@@ -3,14 +3,19 @@
 //! Only a string is ever hidden, so that a sender cannot conceal a structure from approvers by
 //! giving it a secret's name.
 
-use std::{cell::OnceCell, ops::Range};
+use std::{
+    cell::{LazyCell, OnceCell},
+    ops::Range,
+};
 
 use crate::{
     authorization, commands,
+    encoding::decoded,
     json::{self, Field, Json},
     names::{Place, ends_with_any, is_secret, letters},
     pairs,
     readable::{is_readable, is_switch},
+    siblings,
     text::{Encoding, Secret, hideable, hideable_parts, joined},
     values::is_digest,
     variables::Reads,
@@ -89,22 +94,28 @@ impl FieldRules<'_> {
     }
 }
 
-/// Like [`hideable`], for the `name=value` field at the byte range `field` of a form or a query.
-/// Its neighbours can give a secret away, as in `key=DB_PASSWORD&value=hunter2`. The ranges are
-/// relative to the field.
-pub fn in_form_field(form: &str, field: Range<usize>) -> Vec<Range<usize>> {
-    let text = &form[field.clone()];
-    let mut found = hideable(text, Encoding::Percent);
-    if text.split_once('=').is_some_and(|(name, _)| pairs::is_value_name(name)) {
-        let previous = form[..field.start].rsplit('&').nth(1);
-        for neighbour in previous.into_iter().chain(form[field.end..].split('&').nth(1)) {
-            let start = neighbour.len() + 1;
-            let secrets = hideable(&format!("{neighbour}&{text}"), Encoding::Percent).into_iter();
-            let own = secrets.filter(|secret| secret.start >= start);
-            found.extend(own.map(|secret| secret.start - start..secret.end - start));
+/// Like [`hideable`], for a form or a query. The result takes a `name=value` field, which must be a
+/// slice of `form`, and returns ranges of that field. Its neighbours can give a secret away, as in
+/// `key=DB_PASSWORD&value=hunter2`.
+pub fn in_form(form: &str) -> impl Fn(&str) -> Vec<Range<usize>> {
+    let contested = LazyCell::new(move || siblings::contested_in_form(form));
+    move |field| {
+        let at = field.as_ptr().addr() - form.as_ptr().addr();
+        let mut found = hideable(field, Encoding::Percent);
+        if let Some((name, value)) = field.split_once('=')
+            && pairs::is_value_name(name)
+            && (!contested.contains(&at) || pairs::is_generated(&decoded(value)))
+        {
+            let previous = form[..at].rsplit('&').nth(1);
+            for neighbour in previous.into_iter().chain(form[at..].split('&').nth(1)) {
+                let start = neighbour.len() + 1;
+                let secrets = hideable(&format!("{neighbour}&{field}"), Encoding::Percent);
+                let own = secrets.into_iter().filter(|secret| secret.start >= start);
+                found.extend(own.map(|secret| secret.start - start..secret.end - start));
+            }
         }
+        joined(field, found)
     }
-    joined(text, found)
 }
 
 /// A string of a JSON text.
@@ -192,7 +203,8 @@ impl<'a> Search<'a> {
             let mut secrets = Vec::new();
             // Every label must agree, or a sender could hide any value by adding one.
             if let Some(text) = value.as_str().filter(|_| pairs::is_value_name(name)) {
-                if labels.iter().all(|label| is_hidden_value(label, text)) {
+                let agreeing = labels.iter().filter(|label| is_hidden_value(label, text)).count();
+                if agreeing == labels.len() || agreeing > 0 && pairs::is_generated(text) {
                     secrets.extend(labels.iter().map(|label| Secret::named(label, 0..text.len())));
                 } else if let [label] = labels[..] {
                     secrets = header_secrets(label, text);

@@ -93,20 +93,40 @@ fn text_that_is_refused_is_also_masked() {
     });
 }
 
-/// The words of a statement that are outside its strings, with their places.
+/// The words of a statement that are outside its strings and comments, with their places.
 fn words_outside_strings(statement: &str) -> Vec<std::ops::Range<usize>> {
-    let code = statement.split('\'').step_by(2);
-    let words = code.flat_map(|code| code.split(|c: char| !c.is_ascii_alphanumeric()));
-    let words = words.filter(|word| ["OR", "WHERE", "DROP", "SUPERUSER", "users"].contains(word));
-    let places = words.map(|word| (word.as_ptr().addr() - statement.as_ptr().addr(), word.len()));
-    places.map(|(start, length)| start..start + length).collect()
+    let enclosures = [("'", "'"), ("\"", "\""), ("/*", "*/"), ("--", "\n"), ("#", "\n")];
+    let mut words = Vec::new();
+    let mut at = 0;
+    while at < statement.len() {
+        let rest = &statement[at..];
+        if let Some((open, close)) = enclosures.iter().find(|(open, _)| rest.starts_with(open)) {
+            let Some(length) = rest[open.len()..].find(close) else { break };
+            at += open.len() + length + close.len();
+        } else {
+            let word = rest.split(|c: char| !c.is_ascii_alphanumeric()).next().unwrap();
+            if ["OR", "WHERE", "DROP", "SUPERUSER", "users"].contains(&word) {
+                words.push(at..at + word.len());
+            }
+            at += word.len().max(1);
+        }
+    }
+    words
 }
 
 /// A sender can make a closing quote look like the opening quote of a password.
 #[test]
 fn hiding_keeps_every_word_that_a_statement_runs() {
+    let noise = prop_oneof![
+        4 => select(&["/* ' */", "-- '\n", "# it's\n", "\"'\"", "/*\"*/", "'a' "][..])
+            .prop_map(str::to_owned),
+        1 => Just(format!("'{}' ", "a".repeat(300))),
+    ];
     let start = select(&["ALTER ROLE a ", "SET note = '", "CREATE USER a ", "SELECT '"][..]);
-    let dressing = select(&["PASSWORD '", "set password '", "IDENTIFIED BY '", "password: '"][..]);
+    let start = (vec(noise, 0..3), start).prop_map(|(noise, start)| noise.concat() + start);
+    let dressing = select(
+        &["PASSWORD '", "set password '", "IDENTIFIED BY '", "password: '", "PASSWORD='"][..],
+    );
     let piece = select(
         &[
             "'",
@@ -130,5 +150,42 @@ fn hiding_keeps_every_word_that_a_statement_runs() {
             prop_assert!(hidden.iter().all(|one| one.end <= word.start || word.end <= one.start));
         }
         Ok(if hidden.is_empty() { "unchanged" } else { "hidden" })
+    });
+}
+
+/// A sender can add a field that the receiver ignores, only to give a value a secret's label.
+#[test]
+fn added_label_conceals_no_value() {
+    let label = (select(&["key", "Field", "name", "path"][..]), Just("password"));
+    let note = (Just("note"), select(&["a", "'}{'", "'- a'", "a%0A"][..]));
+    let fields = (any::<bool>(), vec(label, 1..3), vec(note, 0..3))
+        .prop_map(|(has_name, labels, notes)| {
+            let name = has_name.then_some(("name", "COMMAND"));
+            [labels, notes, name.into_iter().chain([("value", "reboot")]).collect()].concat()
+        })
+        .prop_shuffle();
+    // What comes before the fields, after a name, between two fields, and after all of them.
+    let syntax = select(
+        &[
+            ["", ": ", "\n", ""],
+            ["name: a\nenv:\n- name: b\n  value: c\n- ", ": ", "\n  ", "\n- name: d"],
+            ["+  - ", ": ", "\n+    ", ""],
+            ["[{name: a}, {", ": ", ", ", "}]"],
+            ["{\"", "\": \"", "\",\n \"", "\"}"],
+            ["", "=", "&", ""],
+        ][..],
+    );
+
+    run("pairs", &["hidden", "visible"], (fields, syntax), |(fields, [start, is, gap, end])| {
+        let fields: Vec<String> = fields.iter().map(|(name, v)| format!("{name}{is}{v}")).collect();
+        let text = format!("{start}{}{end}", fields.join(gap));
+
+        let mut hidden = hideable(&text, Encoding::Plain);
+        if gap == "&" {
+            hidden.extend(text.split('&').flat_map(in_form(&text)));
+        }
+
+        prop_assert!(hidden.is_empty() || !text.contains("COMMAND"), "{text}");
+        Ok(if hidden.is_empty() { "visible" } else { "hidden" })
     });
 }

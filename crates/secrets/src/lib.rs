@@ -26,6 +26,7 @@ mod pairs;
 mod private_keys;
 mod readable;
 mod shapes;
+mod siblings;
 mod sql;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,7 @@ mod variables;
 pub use self::{
     comments::without_comment_markers,
     context::{SecretField, in_context},
-    fields::{FieldRules, Hidden, JsonString, in_form_field, in_json},
+    fields::{FieldRules, Hidden, JsonString, in_form, in_json},
     free_text::mask,
     pairs::may_be_secret_label,
     readable::is_switch,

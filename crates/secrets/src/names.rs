@@ -1,5 +1,7 @@
 //! Recognises secrets by their names.
 
+use std::ops::Range;
+
 /// Where a name occurs. `token` is a credential in a query, but often names the target in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
@@ -165,6 +167,15 @@ pub(crate) fn is_any(text: &str, words: &[&str]) -> bool {
 /// Whether a character can be part of the name of a variable, an option or a setting.
 pub(crate) fn is_name_char(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '_' | '-' | '.')
+}
+
+/// The name that ends before `end`, perhaps in quotes. It can be empty.
+pub(crate) fn name_before(text: &str, end: usize) -> Range<usize> {
+    let bytes = text.as_bytes();
+    let is_padding = |byte: &&u8| matches!(byte, b' ' | b'"' | b'\'' | b'\\' | b'\x1b');
+    let end = end - bytes[..end].iter().rev().take_while(is_padding).count();
+    let length = bytes[..end].iter().rev().take_while(|byte| is_name_char(**byte as char)).count();
+    end - length..end
 }
 
 /// The letters and digits of a name in lower case, so that `API-Key` and `apiKey` are equal.

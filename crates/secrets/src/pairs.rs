@@ -3,7 +3,7 @@
 
 use crate::{
     names::{self, Place, ends_with_any},
-    values::{is_random, is_secret_value},
+    values::{has_both_cases, is_random, is_secret_value},
 };
 
 /// `value` and `ParameterValue`, but not `value_digest` or `valueFrom`.
@@ -20,6 +20,18 @@ pub(crate) fn labels<'a>(fields: impl Iterator<Item = (&'a str, &'a str)> + Clon
     let has_label = fields.clone().any(|(field, _)| is_label_name(field));
     let labels = fields.filter(|(field, _)| is_label_name(field) || !has_label && *field == "type");
     labels.map(|(_, label)| label).collect()
+}
+
+/// Whether a character can stand between two fields of one object, even in a diff.
+pub(crate) fn is_field_gap(character: char) -> bool {
+    character.is_whitespace() || "\"',&+\\\x1b".contains(character)
+}
+
+/// Whether a value is surely no program, host or id, so that one secret label is enough to hide it.
+pub(crate) fn is_generated(value: &str) -> bool {
+    is_random(value)
+        && has_both_cases(value)
+        && value.chars().all(|c| c.is_ascii_alphanumeric() || "+/=_-".contains(c))
 }
 
 /// Whether a string could be the label of a secret, depending on the value beside it.

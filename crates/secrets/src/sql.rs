@@ -16,6 +16,19 @@ const MAX_STATEMENT_BYTES: usize = 256;
 /// The length of `@localhost`, and of most other hosts of an account.
 const MAX_ACCOUNT_BYTES: usize = 16;
 
+/// How the comments, quoted names and other strings of any database start and end.
+const ENCLOSURES: [(&str, &str); 9] = [
+    ("--", "\n"),
+    ("--", "\r"),
+    ("#", "\n"),
+    ("/*", "*/"),
+    ("'", "'"),
+    ("\"", "\""),
+    ("`", "`"),
+    ("[", "]"),
+    ("$", "$"),
+];
+
 /// The words that can follow a string and change the effect of a statement.
 const KEYWORDS: [&str; 34] = [
     "and",
@@ -128,8 +141,41 @@ fn quoted(text: &str, quote: usize) -> Option<Range<usize>> {
     literal_part(text, start..start + text[start..].find(&text[quote..start])?)
 }
 
-/// Whether an odd number of single quotes precedes the one at `quote` in its statement.
-pub(crate) fn may_close_string(text: &str, quote: usize) -> bool {
+/// The places of one kind of quote in a text.
+pub(crate) struct Quotes<'a> {
+    text: &'a str,
+    offsets: Vec<usize>,
+    /// After this quote, databases disagree about which quotes open a string.
+    first_unclear: Option<usize>,
+}
+
+impl<'a> Quotes<'a> {
+    pub(crate) fn new(text: &'a str, quote: char) -> Self {
+        let offsets: Vec<usize> = text.match_indices(quote).map(|(at, _)| at).collect();
+        let openings = ENCLOSURES.map(|(opening, closing)| (text.find(opening), closing));
+        // If a comment could end within an apparent string, the first quote may be in that comment.
+        let first_unclear = offsets.as_chunks().0.iter().find(|&&[start, end]| {
+            let string = &text[start + 1..end];
+            string.ends_with('\\')
+                || openings.iter().any(|(opening, closing)| {
+                    opening.is_some_and(|at| at < start) && string.contains(closing)
+                })
+        });
+        Self { text, first_unclear: first_unclear.map(|[start, _]| *start), offsets }
+    }
+
+    /// Whether there is a quote at `at` that could end a string, so that code follows it.
+    pub(crate) fn may_close(&self, at: usize) -> bool {
+        self.offsets.binary_search(&at).is_ok_and(|index| {
+            let is_unclear = self.first_unclear.is_some_and(|first| first < at);
+            (index % 2 == 1 || is_unclear) && !self.text[..at].ends_with('\\')
+        })
+    }
+}
+
+/// Whether an odd number of single quotes shortly precedes the one at `quote`. That is enough to
+/// tell source code from a password, but only [`Quotes`] withstands a hostile sender.
+pub(crate) fn follows_open_quote(text: &str, quote: usize) -> bool {
     let before = &text.as_bytes()[quote.saturating_sub(MAX_STATEMENT_BYTES)..quote];
     text[quote..].starts_with('\'') && memchr_iter(b'\'', before).count() % 2 == 1
 }

@@ -234,6 +234,49 @@ fn percent_encoded_comment_stays_visible() {
 }
 
 #[test]
+fn quote_in_a_comment_conceals_no_keyword() {
+    for before in ["/* ' */", "-- it's\n", "# '\n", "\"'\",", r"'\'',", "$$'$$,"] {
+        let statement = format!("SELECT {before} note = 'PASSWORD='OR'1'");
+        assert_eq!(hidden(&statement, Encoding::Plain), statement);
+    }
+    let script = "acme --user='sam' # now\nPASSWORD='█'";
+    assert_eq!(hidden(&script.replace('█', "in-2026"), Encoding::Plain), script);
+}
+
+#[test]
+fn value_with_an_ordinary_label_is_hidden_only_if_it_is_generated() {
+    for text in [
+        "name: COMMAND\n# note\n\nkey: password\nvalue: █",
+        "- name: COMMAND\n  value: █\n  key: password",
+        "- value: █\n  key: password\n  more:\n  - a: '{'\n  name: COMMAND",
+        "{name: COMMAND, note: '}{', key: password, value: █}",
+        "curl -d 'name=COMMAND&a=b c&key=password&value=█'",
+        "name: COMMAND\nvalue: █\nname: password\nvalue:",
+    ] {
+        let generated = text.replace('█', "Invented4Tests7Only");
+        let program = text.replace('█', "reboot");
+
+        assert_eq!(hidden(&generated, Encoding::Plain), text);
+        assert_eq!(hidden(&program, Encoding::Plain), program);
+    }
+}
+
+#[test]
+fn label_of_another_object_keeps_no_password_visible() {
+    for text in [
+        "name: shop\nenv:\n-   name: HOST\n    value: db\n-   name: DB_PASSWORD\n    value: █",
+        "f() {\nname: shop\nenv:\n  - name: DB_PASSWORD\n    value: █\n}",
+        " - name: HOST\n   value: db\n+- name: DB_PASSWORD\n+  value: █",
+        r#"{"name":"shop","env":[{"name":"DB_PASSWORD","value":"█"}]}"#,
+        "aws --stack-name=shop --tags Key=env,Value=prod ParameterKey=DBPassword,ParameterValue=█",
+        "StackName=shop&member.1.Key=DBPassword&member.1.Value=█",
+        "name=HOST&value=db&name=DB_PASSWORD&value=█",
+    ] {
+        assert_eq!(hidden(&text.replace('█', "letmein"), Encoding::Plain), text);
+    }
+}
+
+#[test]
 fn secret_is_hidden_on_both_sides_of_a_line_comment() {
     assert_eq!(hidden("DB_PASS=Abc#1?--x ./migrate", Encoding::Plain), "DB_PASS=█#█--█ ./migrate");
     assert_eq!(hidden(&format!("{TOKEN}--{TOKEN}"), Encoding::Plain), "█--█");

@@ -8,8 +8,8 @@ use crate::{
     assignments::{self, Assignment},
     authorization,
     comments::without_comment_markers,
-    encoding::{Decoded, without_colours},
-    private_keys, shapes, sql,
+    encoding::{COLOUR, Decoded, without_colours},
+    pairs, private_keys, shapes, siblings, sql,
     values::{is_doubtful, is_inert, is_mask, is_stand_in},
     variables::Reads,
 };
@@ -148,6 +148,9 @@ pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
 pub(crate) fn hideable_secrets(text: &str, encoding: Encoding) -> Vec<Secret<'_>> {
     let reads = LazyCell::new(|| Reads::new([text]));
     let has_url = LazyCell::new(|| text.contains("://"));
+    let plain = without_colours(text);
+    let contested = LazyCell::new(|| siblings::contested_in_text(&plain));
+    let quotes = LazyCell::new(|| ['\'', '"'].map(|quote| sql::Quotes::new(text, quote)));
     let mut parts = Vec::new();
     for secret in find(text) {
         let range = secret.range.clone();
@@ -158,9 +161,16 @@ pub(crate) fn hideable_secrets(text: &str, encoding: Encoding) -> Vec<Secret<'_>
             Kind::PrivateKey => continue,
             Kind::Credentials if authorization::may_be_a_program(text, &range) => continue,
             Kind::Named if !secret.name.is_empty() => {
-                if reads.contains(secret.name) {
+                let field = plain[..range.start].trim_end_matches([' ', '"', '\'', '\\', COLOUR]);
+                let is_contested = contested.contains(&field.len().saturating_sub(1))
+                    && !pairs::is_generated(&text[range.clone()]);
+                if is_contested || reads.contains(secret.name) {
                     continue;
                 }
+
+                let may_be_code = quotes.iter().any(|quotes| quotes.may_close(range.start - 1));
+                let range = if may_be_code { sql::literal_part(text, range) } else { Some(range) };
+                let Some(range) = range else { continue };
                 let before = &text[..secret.name.as_ptr().addr() - text.as_ptr().addr()];
                 let stops = stops_after(before, || *has_url);
                 hideable_parts(text, range, &[encoding.stops(), stops].concat())
@@ -170,7 +180,7 @@ pub(crate) fn hideable_secrets(text: &str, encoding: Encoding) -> Vec<Secret<'_>
         parts.extend(ranges.into_iter().map(|range| Secret { range, ..secret }));
     }
 
-    for jwt in shapes::jwts(&without_colours(text)) {
+    for jwt in shapes::jwts(&plain) {
         let ranges = without_comment_markers(text, jwt).into_iter();
         parts.extend(ranges.map(|range| Secret::shaped(Kind::Token, range)));
     }

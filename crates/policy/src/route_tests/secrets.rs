@@ -256,6 +256,14 @@ fn value_beside_a_secret_name_is_hidden_in_forms_and_queries() {
 }
 
 #[test]
+fn added_secret_name_conceals_no_value_in_forms_and_queries() {
+    let form = "%6Eame=COMMAND&note=%0A&key=password&value=reboot";
+
+    assert_eq!(shown("body", ("POST /data", &[FORM], form)), form);
+    assert_eq!(shown("query", (&format!("PUT /data?{form}"), &[], "")), form);
+}
+
+#[test]
 fn listed_field_is_hidden_whatever_its_value_looks_like() {
     for (body, expected) in [
         (r#"{"secret_id":"${SECRET_ID}"}"#, r#"{"secret_id":" "}"#),

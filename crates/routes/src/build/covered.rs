@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use approval_api::json;
 use approval_secrets::{
-    Encoding, FieldRules, Hidden, JsonString, hideable, in_form_field, in_json, is_switch,
+    Encoding, FieldRules, Hidden, JsonString, hideable, in_form, in_json, is_switch,
     names::{Place, is_secret},
     replace,
 };
@@ -179,6 +179,7 @@ impl Covered<'_> {
 
     /// A query. Credentials are hidden even if the route does not name them.
     pub(crate) fn query(&self, text: &str) -> Result<String, String> {
+        let secrets_in = in_form(text);
         self.fields(text, |pair| {
             let field = credentials::credential_name(pair);
             match field.map(|field| format!("the query field {field}")) {
@@ -188,7 +189,7 @@ impl Covered<'_> {
                 }
                 None if self.is_read(pair) => Ok(pair.to_owned()),
                 None => check_no_imitation(pair)
-                    .and_then(|()| self.hide_in_pair(text, pair))
+                    .and_then(|()| self.hide_parts(pair, secrets_in(pair)))
                     .map_err(|why| format!("{why}: the query")),
             }
         })
@@ -200,11 +201,12 @@ impl Covered<'_> {
         // `WHERE password=` would conceal the rest of the statement. A real form encodes its
         // spaces.
         let is_encoded = !text.trim_end().contains(char::is_whitespace);
+        let secrets_in = in_form(text);
         self.fields(text, |pair| {
             if self.is_read(pair) {
                 Ok(pair.to_owned())
             } else if !is_in_pair(&self.secrets, pair) {
-                self.hide_in_pair(text, pair)
+                self.hide_parts(pair, secrets_in(pair))
             } else if is_encoded {
                 self.hide_pair(pair, "a secret in the form")
             } else {
@@ -218,12 +220,6 @@ impl Covered<'_> {
     /// Whether the route reads all that a backend may find in a `name=value` pair.
     fn is_read(&self, pair: &str) -> bool {
         pairs(pair).iter().all(|(name, _)| is_exempt_field(&self.secrets, name))
-    }
-
-    /// Hides the secrets within a `name=value` pair, which must be a slice of `form`.
-    fn hide_in_pair(&self, form: &str, pair: &str) -> Result<String, String> {
-        let start = pair.as_ptr().addr() - form.as_ptr().addr();
-        self.hide_parts(pair, in_form_field(form, start..start + pair.len()))
     }
 
     /// Hides the value of a `name=value` pair. `place` describes it in errors.
