@@ -29,13 +29,14 @@ pub(crate) struct Assignment {
 pub(crate) fn find(text: &str) -> Vec<Assignment> {
     let mut found = Vec::new();
     let mut read_until = 0;
+    let mut paired_until = 0;
     for separator in memchr2_iter(b'=', b':', text.as_bytes()) {
         if separator < read_until {
             continue;
         }
         let name = name_before(text, separator);
         let assignment = if pairs::is_value_name(&text[name.clone()]) {
-            paired(text, name.start, separator)
+            paired(text, name.start, separator, &mut paired_until)
         } else if is_secret_name(text, &name, separator)
             && let Some(value) = value_after(text, separator)
         {
@@ -89,14 +90,25 @@ fn is_quoted(text: &str, value: &Range<usize>) -> bool {
 }
 
 /// The secret in `name: DB_PASSWORD` and `value: hunter2`, in either order. The field `value`
-/// starts at `start`.
-fn paired(text: &str, start: usize, separator: usize) -> Option<Assignment> {
+/// starts at `start`. An unquoted value is not searched for more pairs, so the work stays linear.
+fn paired(
+    text: &str,
+    start: usize,
+    separator: usize,
+    read_until: &mut usize,
+) -> Option<Assignment> {
+    if separator < *read_until {
+        return None;
+    }
     let name = label_before(text, start).or_else(|| {
         // Without this limit, `value=value=…` would take quadratic time.
         let is_delimited = text[separator + 1..].starts_with([' ', '"']);
         label_after(text, is_delimited.then(|| value_after(text, separator))??.end)
     })?;
     let value = value_after(text, separator)?;
+    if !is_quoted(text, &value) {
+        *read_until = value.end;
+    }
     pairs::is_secret(&text[name.clone()], &text[value.clone()])
         .then_some(Assignment { name, value })
 }

@@ -1,10 +1,10 @@
 //! Recognises the credentials of an `Authorization` header in any scheme (RFC 9110, section 11.4),
 //! and a bearer token without that header.
 
-use std::ops::Range;
+use std::{ops::Range, sync::LazyLock};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use memchr::memchr2_iter;
+use memchr::memmem::Finder;
 
 use crate::{
     names::{ends_with_any, is_any},
@@ -25,18 +25,23 @@ const USUAL_SCHEMES: [&str; 5] = ["apikey", "basic", "bot", "key", "token"];
 /// How the names of the secret parameters end, in schemes such as `Digest`.
 const SECRET_PARAMETERS: [&str; 6] = ["key", "mac", "response", "sig", "signature", "token"];
 
-/// The limit keeps the work linear.
-const MAX_HEADER_BYTES: usize = 1024;
+static HEADERS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(HEADER));
+static BEARERS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(BEARER));
 
-pub(crate) fn is_header_name(name: &str) -> bool {
-    ends_with_any(name, &[HEADER])
+/// The secrets in the value of a field, if its name is that of the header.
+pub(crate) fn in_field(name: &str, value: &str) -> Vec<Range<usize>> {
+    if !ends_with_any(name, &[HEADER]) {
+        return Vec::new();
+    }
+    in_value(value, token_at(value, 0), &mut 0)
 }
 
-pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
+/// `lower` is `text` with its ASCII letters in lower case.
+pub(crate) fn find(text: &str, lower: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
-    for token in bearer_tokens(text) {
+    for token in bearer_tokens(lower) {
         let is_whole_text =
-            text[..token.start].trim_start().len() == BEARER.len() && token.end == text.len();
+            token.end == text.len() && text[..token.start].trim_start().len() == BEARER.len();
         let min_bytes = if is_whole_text { MIN_TOKEN_BYTES } else { MIN_RANDOM_BYTES };
         let value = &text[token.clone()];
         if value.len() >= min_bytes && has_letters_and_digits(value) && !is_stand_in(value) {
@@ -44,41 +49,36 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
         }
     }
 
-    // `z` is the rarest letter of the header's name.
-    for at in memchr2_iter(b'z', b'Z', text.as_bytes()) {
-        let Some((before, after)) = text.split_at_checked(at + "zation".len()) else { continue };
-        if is_header_name(before) {
-            let value = after
-                .trim_start_matches([':', '=', '>', '"', '\'', '\\', ' ', '[', ']', ',', '\x1b']);
-            let gap = &after[..after.len() - value.len()];
-            let start = text.len() - value.len();
-            // Without a colon, as in `authorization token abc`, it may be prose.
-            if gap.contains([':', '=', '"', '\'']) || is_bearer(value) {
-                found.extend(in_value(text, start));
-            }
+    let mut read_until = 0;
+    let mut headers = HEADERS.find_iter(lower.as_bytes()).peekable();
+    while let Some(at) = headers.next() {
+        let after = &lower[at + HEADER.len()..];
+        let value =
+            after.trim_start_matches([':', '=', '>', '"', '\'', '\\', ' ', '[', ']', ',', '\x1b']);
+        let gap = &after[..after.len() - value.len()];
+        // Without a colon, as in `authorization token abc`, it may be prose.
+        if gap.contains([':', '=', '"', '\'']) || value.starts_with(BEARER) {
+            // The word ends at the next header, or `authorization=` in a row takes quadratic time.
+            let head = &text[..headers.peek().map_or(text.len(), |next| *next)];
+            found.extend(in_value(text, token_at(head, text.len() - value.len()), &mut read_until));
         }
     }
     found
 }
 
-fn is_bearer(value: &str) -> bool {
-    value.get(..BEARER.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(BEARER))
-}
-
-/// The word after `Bearer` (RFC 6750, section 2.1), even in prose.
-pub(crate) fn bearer_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
-    let starts = memchr2_iter(b'b', b'B', text.as_bytes()).filter(|&at| is_bearer(&text[at..]));
-    starts.map(|at| token_at(text, at + BEARER.len())).filter(|token| !token.is_empty())
+/// The word after `bearer` (RFC 6750, section 2.1) in a text in lower case, even in prose.
+pub(crate) fn bearer_tokens(lower: &str) -> impl Iterator<Item = Range<usize>> {
+    let starts = BEARERS.find_iter(lower.as_bytes());
+    starts.map(|at| token_at(lower, at + BEARER.len())).filter(|token| !token.is_empty())
 }
 
 fn token_at(text: &str, start: usize) -> Range<usize> {
     start..start + length_of(&text[start..], |b| is_base64url(b) || b".~+/=|".contains(&b))
 }
 
-/// The secrets in the value of a header, which starts at `start`.
-pub(crate) fn in_value(text: &str, start: usize) -> Vec<Range<usize>> {
-    let head = &text[..text.floor_char_boundary(start + MAX_HEADER_BYTES)];
-    let first = token_at(head, start);
+/// The secrets in the value of a header, given its `first` word. The parameters before
+/// `read_until` have been read for an earlier header.
+fn in_value(text: &str, first: Range<usize>, read_until: &mut usize) -> Vec<Range<usize>> {
     if is_random(&text[first.clone()]) && !is_stand_in(&text[first.clone()]) {
         // The value has no scheme.
         return vec![first];
@@ -108,7 +108,7 @@ pub(crate) fn in_value(text: &str, start: usize) -> Vec<Range<usize>> {
                 .strip_prefix('"')
                 .is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
     if has_parameters {
-        parameters(head, token.start.min(head.len()))
+        parameters(text, token.start, read_until)
     } else if is_credential(scheme, value) {
         vec![token]
     } else {
@@ -126,14 +126,15 @@ fn is_credential(scheme: &str, token: &str) -> bool {
 }
 
 /// The secret values among the `name=value` pairs that start at `start`.
-fn parameters(text: &str, mut start: usize) -> Vec<Range<usize>> {
+fn parameters(text: &str, mut start: usize, read_until: &mut usize) -> Vec<Range<usize>> {
     let mut found = Vec::new();
-    for parameter in text[start..].lines().next().unwrap_or_default().split([',', ' ']) {
+    if start < *read_until {
+        return found;
+    }
+    for parameter in text[start..].split([',', ' ', '\n']) {
+        let end = start + parameter.len();
         if let Some((name, rest)) = parameter.split_once('=') {
-            let value = token_at(
-                text,
-                start + parameter.len() - rest.trim_start_matches(['\\', '"']).len(),
-            );
+            let value = token_at(text, end - rest.trim_start_matches(['\\', '"']).len());
             if ends_with_any(name, &SECRET_PARAMETERS)
                 && is_credential("token", &text[value.clone()])
             {
@@ -142,7 +143,11 @@ fn parameters(text: &str, mut start: usize) -> Vec<Range<usize>> {
         } else if !parameter.is_empty() {
             break;
         }
-        start += parameter.len() + 1;
+        *read_until = end;
+        start = end + 1;
+        if text[end..].starts_with('\n') {
+            break;
+        }
     }
     found
 }

@@ -5,9 +5,12 @@
 
 use std::{cell::LazyCell, collections::BTreeSet, ops::Range};
 
+use memchr::{memchr2, memchr2_iter, memrchr2};
+
 use crate::{
     authorization,
-    names::{Place, is_any, is_name_char, is_secret, is_switch_name, letters},
+    names::{Place, is_any, is_name_char, is_secret, is_switch_name, letters, name_before},
+    pairs::may_be_secret_label,
     readable::{is_readable, is_switch},
     shapes,
     text::{Encoding, Kind, Secret, hideable_secrets},
@@ -48,13 +51,14 @@ pub fn in_text(text: &str) -> Vec<Secret<'_>> {
 }
 
 /// The whole passwords of URLs, and the whole bearer tokens of headers.
-pub fn in_urls_and_headers(text: &str) -> impl Iterator<Item = Secret<'_>> {
+pub fn in_urls_and_headers(text: &str) -> Vec<Secret<'_>> {
     let passwords =
         shapes::url_passwords(text).map(|range| Secret::shaped(Kind::UrlPassword, range));
-    let tokens = authorization::bearer_tokens(text).filter(|token| {
+    let lower = text.to_ascii_lowercase();
+    let tokens = authorization::bearer_tokens(&lower).filter(|token| {
         authorization::before_scheme(text, token).trim_end_matches(' ').ends_with([':', '='])
     });
-    passwords.chain(tokens.map(|range| Secret::shaped(Kind::Credentials, range)))
+    passwords.chain(tokens.map(|range| Secret::shaped(Kind::Credentials, range))).collect()
 }
 
 /// The values in `NAME=value`, `--name=value`, `--option=NAME=value`, `a=1,NAME=value` and the
@@ -269,10 +273,8 @@ fn client_password<'a>(
 
 /// Whether a word starts like an option of [`in_client`] or [`in_mysql`]. Few commands have one.
 fn may_introduce_password(word: &str) -> bool {
-    matches!(
-        word.as_bytes(),
-        [b'-', b'a' | b'p' | b'P' | b's' | b'u' | b'U', ..] | [b'-', b'-', b'a' | b'p' | b'u', ..]
-    )
+    matches!(word, "-a" | "-su" | "-P" | "-U" | "--auth" | "--pass" | "--proxy-user")
+        || ["-p", "-u", "--user"].iter().any(|option| word.starts_with(option))
 }
 
 /// Whether a word names one of the clients of [`in_client`] and [`in_mysql`].
@@ -381,7 +383,15 @@ fn in_wrapped_clients<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
 /// text is not parsed, but split at white space.
 pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
     let mut found = Vec::new();
-    for line in text.split(['\n', ';']).filter(|line| line.contains(['-', '='])) {
+    let mut end = 0;
+    for at in memchr2_iter(b'-', b'=', text.as_bytes()) {
+        if at < end || !may_mark_secret(text, at) {
+            continue;
+        }
+        let (before, after) = text.as_bytes().split_at(at);
+        end = at + memchr2(b'\n', b';', after).unwrap_or(after.len());
+        let line = &text[memrchr2(b'\n', b';', before).map_or(0, |previous| previous + 1)..end];
+
         let words: Vec<&str> =
             line.split_ascii_whitespace().map(|word| word.trim_matches(['"', '\'', '`'])).collect();
         let mut secrets = in_options(&words);
@@ -402,4 +412,24 @@ pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
         }
     }
     found
+}
+
+/// Whether the `=` or `-` at `at` could belong to a secret's name or option. It spares most lines
+/// of a script from being split into words.
+fn may_mark_secret(text: &str, at: usize) -> bool {
+    let (before, rest) = text.split_at(at);
+    if rest.starts_with('=') {
+        let name = name_before(text, at);
+        let is_in_query = text[..name.start].ends_with(['?', '&']);
+        let name = &text[name];
+        return is_secret(Place::Command, name) || is_in_query && is_secret(Place::Query, name);
+    }
+    if before.bytes().next_back().is_some_and(|byte| is_name_char(byte.into())) {
+        return false;
+    }
+
+    let option = &rest[..shapes::length_of(rest, |byte| is_name_char(byte.into()))];
+    matches!(option, "-H" | "--header")
+        || may_introduce_password(option)
+        || option.starts_with("--") && may_be_secret_label(option)
 }

@@ -161,7 +161,7 @@ fn kind_of(name: &str, value: &str) -> Option<Kind> {
 }
 
 fn has_credentials(name: &str, value: &str) -> bool {
-    authorization::is_header_name(name) && !authorization::in_value(value, 0).is_empty()
+    !authorization::in_field(name, value).is_empty()
 }
 
 fn is_paired_secret(label: &str, value: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Reads through what disguises a secret: percent-encoding, colour codes and escapes.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, iter::repeat_n, ops::Range};
 
 use memchr::memchr_iter;
 
@@ -12,7 +12,7 @@ const ESCAPES: [&str; 5] = ["\x1b", "\\u001b", "\\x1b", "\\033", "\\e"];
 
 /// Replaces every byte of each colour code with [`COLOUR`], so that all offsets stay the same.
 pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
-    let mut plain = Cow::Borrowed(text);
+    let mut plain = String::new();
     for at in memchr_iter(b'[', text.as_bytes()) {
         let Some(escape) = ESCAPES.iter().find(|escape| text[..at].ends_with(**escape)) else {
             continue;
@@ -21,11 +21,11 @@ pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
             text.len() - text[at + 1..].trim_start_matches(|c| matches!(c, '0'..='9' | ';')).len();
         // A shell that reads `[;mkfs` runs `mkfs`.
         if text[end..].starts_with('m') && !text[..end].ends_with(';') {
-            let code = at - escape.len()..end + 1;
-            plain.to_mut().replace_range(code.clone(), &COLOUR.to_string().repeat(code.len()));
+            plain += &text[plain.len()..at - escape.len()];
+            plain.extend(repeat_n(COLOUR, end + 1 - plain.len()));
         }
     }
-    plain
+    if plain.is_empty() { text.into() } else { format!("{plain}{}", &text[plain.len()..]).into() }
 }
 
 /// The real start of a word that seems to start at `start`, but may follow an escape such as `\n`.

@@ -252,8 +252,5 @@ fn is_hidden_value(label: &str, value: &str) -> bool {
 }
 
 fn header_secrets(name: &str, value: &str) -> Vec<Secret<'static>> {
-    if !authorization::is_header_name(name) {
-        return Vec::new();
-    }
-    authorization::in_value(value, 0).into_iter().map(|range| Secret::named("", range)).collect()
+    authorization::in_field(name, value).into_iter().map(|range| Secret::named("", range)).collect()
 }

@@ -79,9 +79,7 @@ const REPETITIONS: [&str; 4] = ["again", "confirm", "confirmation", "repeat"];
 /// Whether a value with this name is a secret. A name with a slash is a path, whose content an
 /// approver must see.
 pub fn is_secret(place: Place, name: &str) -> bool {
-    if matches!(place, Place::Body | Place::Command) && !may_have_secret_ending(name)
-        || name.contains('/')
-    {
+    if place != Place::Header && !may_have_secret_ending(name) || name.contains('/') {
         return false;
     }
     let plain = letters(name);
@@ -100,25 +98,15 @@ pub fn is_secret(place: Place, name: &str) -> bool {
         }
 }
 
-/// Every field name of every context is checked, and its last two letters rule out most of them.
+/// Every field name of every context is checked, and its last three letters rule out most of them.
 fn may_have_secret_ending(name: &str) -> bool {
-    match name.as_bytes() {
-        [.., first, last] if first.is_ascii_alphabetic() && last.is_ascii_alphabetic() => matches!(
-            &[first.to_ascii_lowercase(), last.to_ascii_lowercase()],
-            b"at"
-                | b"en"
-                | b"et"
-                | b"ey"
-                | b"in"
-                | b"on"
-                | b"pw"
-                | b"rd"
-                | b"rm"
-                | b"se"
-                | b"ss"
-                | b"wd"
-        ),
-        _ => !name.is_empty(),
+    let mut letters = name.bytes().rev().filter(|b| b.is_ascii_alphabetic() || !b.is_ascii());
+    let mut next = || letters.next().unwrap_or_default().to_ascii_lowercase();
+    let (last, middle, first) = (next(), next(), next());
+    match &[first, middle, last] {
+        b"ain" | b"ase" | b"ass" | b"eat" | b"ial" | b"ion" | b"irm" | b"ken" | b"key" => true,
+        b"ord" | b"pwd" | b"ret" | b"sig" | b"swd" | b"ure" | [_, b'p', b'w'] => true,
+        ending => !ending.is_ascii(),
     }
 }
 
@@ -195,7 +183,7 @@ mod tests {
     #[test]
     fn shortcut_rules_out_no_secret_name() {
         for ending in
-            [&ENDINGS[..], &ABBREVIATIONS, &COMMAND_ENDINGS, &FIELD_ENDINGS, &REPETITIONS].concat()
+            [&ENDINGS[..], &COMMAND_ENDINGS, &FIELD_ENDINGS, &REPETITIONS, &QUERY_NAMES].concat()
         {
             assert!(may_have_secret_ending(ending), "{ending}");
         }
@@ -209,7 +197,7 @@ mod tests {
             (Place::Header, "X-Author x-assignee X-Bypass-Trash X-Cookie-Consent", false),
             (Place::Header, "Grpc-Metadata-Cookie X-Forwarded-Cookie", true),
             (Place::Header, "X-CSRFToken X-Authorization X-Author-Key X-Protection-Bypass", true),
-            (Place::Command, "PGPASSWORD DB_PASS MYSQL_PWD", true),
+            (Place::Command, "PGPASSWORD DB_PASS MYSQL_PWD ROOT_PW_2", true),
             (Place::Body, "DB_PASS MYSQL_PWD smtpPass ldap.passwd", true),
             (Place::Body, "pass boarding_pass proxy_pass CACHE_BYPASS PWD OLDPWD", false),
         ] {

@@ -1,20 +1,20 @@
 //! Recognises the password in SQL that sets one, such as `CREATE ROLE app PASSWORD 'hunter2'`.
 
-use std::ops::Range;
+use std::{ops::Range, sync::LazyLock};
 
-use memchr::{memchr, memchr_iter, memchr2_iter};
+use memchr::{memchr_iter, memmem::Finder};
 
 use crate::{
-    names::{ends_with_any, is_any, strip_ending},
+    names::is_any,
     shapes::length_of,
     values::{has_letters_and_digits, is_inert, is_stand_in},
 };
 
-/// How far before a password its statement may start. The limit keeps the work linear.
+/// How far from a password the other words of its statement are read.
 const MAX_STATEMENT_BYTES: usize = 256;
 
-/// The length of `@localhost`, and of most other hosts of an account.
-const MAX_ACCOUNT_BYTES: usize = 16;
+static PASSWORD: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("password"));
+static IDENTIFIED: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("identified "));
 
 /// How the comments, quoted names and other strings of any database start and end.
 const ENCLOSURES: [(&str, &str); 9] = [
@@ -67,73 +67,105 @@ const KEYWORDS: [&str; 34] = [
     "with",
 ];
 
-pub(crate) fn passwords(text: &str) -> Vec<Range<usize>> {
+/// `lower` is `text` with its ASCII letters in lower case.
+pub(crate) fn passwords(text: &str, lower: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
-    for quote in memchr_iter(b'\'', text.as_bytes()) {
-        if introduces_password(&text[..quote]) {
-            found.extend(quoted(text, quote));
-        }
-    }
-
-    // Oracle takes an identifier, with double quotes or without any.
-    for at in memchr2_iter(b'y', b'Y', text.as_bytes()) {
-        if !text[at + 1..].starts_with(' ') || !ends_with_any(&text[..=at], &["identified by"]) {
+    let mut statement = Statement::default();
+    for (at, rest) in clauses(lower, &PASSWORD) {
+        let before = &lower[..at];
+        let end = at + "password".len() + rest.len();
+        let after = rest.trim_ascii_start();
+        if before.ends_with(|c: char| c.is_alphanumeric() || "_-'\"".contains(c)) {
             continue;
         }
-        let start = at + "y ".len();
-        let length = text[start..].find(|c| !is_inert(c)).unwrap_or(text.len() - start);
-        let statement = statement(&text[..at]);
-        if text[start..].starts_with('"') && sets_something(&statement) {
-            found.extend(quoted(text, start));
-        } else if has_letters_and_digits(&text[start..start + length])
-            && ["create user ", "alter user "].iter().any(|verb| statement.contains(verb))
-        {
-            found.push(start..start + length);
+
+        let start = if let Some(value) = after.strip_prefix('=') {
+            let previous = before.strip_suffix("set ").map(str::trim_end);
+            let is_own = previous.is_some_and(|it| it.is_empty() || it.ends_with(';'));
+            // `UPDATE users SET password = '…'` stores a hash.
+            string_at(text, end - value.len())
+                .filter(|_| is_own || before.ends_with(' ') && statement.up_to(lower, at).defines)
+        } else if before.ends_with("set ") && rest.starts_with(" for ") {
+            let value = rest.split(';').next().and_then(|account| account.find('='));
+            value.and_then(|sign| string_at(text, end - rest.len() + sign + 1))
+        } else {
+            string_at(text, end - rest.strip_prefix('(').unwrap_or(rest).len())
+                .filter(|_| statement.up_to(lower, at).sets)
+        };
+        found.extend(start.and_then(|quote| quoted(text, quote)));
+    }
+
+    let mut statement = Statement::default();
+    for (at, rest) in clauses(lower, &IDENTIFIED) {
+        let words = rest.split(';').next().unwrap_or(rest).split_ascii_whitespace();
+        for by in words.filter(|word| *word == "by" || word.starts_with("by'")) {
+            let end = by.as_ptr().addr() - lower.as_ptr().addr() + "by".len();
+            let Statement { sets, defines_user, .. } = statement.up_to(lower, at);
+            if let Some(quote) = string_at(text, end) {
+                found.extend(quoted(text, quote).filter(|_| sets));
+            } else if by.as_ptr() == rest.as_ptr() && text[end..].starts_with(' ') {
+                // Oracle takes an identifier, with double quotes or without any.
+                let word = text[end + 1..].split(|c| !is_inert(c)).next().unwrap_or_default();
+                if text[end + 1..].starts_with('"') && sets {
+                    found.extend(quoted(text, end + 1));
+                } else if defines_user && has_letters_and_digits(word) {
+                    found.push(end + 1..end + 1 + word.len());
+                }
+            }
         }
     }
     found.retain(|password| !is_stand_in(&text[password.clone()]));
     found
 }
 
-/// Whether the string that follows `before` is a password.
-fn introduces_password(before: &str) -> bool {
+/// The offset of each keyword, and the text after it. No two overlap, so the work is linear.
+fn clauses<'a>(lower: &'a str, keyword: &'a Finder<'_>) -> impl Iterator<Item = (usize, &'a str)> {
+    let mut offsets = keyword.find_iter(lower.as_bytes()).peekable();
+    std::iter::from_fn(move || {
+        let at = offsets.next()?;
+        let end = lower.floor_char_boundary(at + MAX_STATEMENT_BYTES);
+        let end = offsets.peek().map_or(end, |next| end.min(*next));
+        Some((at, &lower[at + keyword.needle().len()..end]))
+    })
+}
+
+/// The opening quote of the string that follows `start`.
+fn string_at(text: &str, start: usize) -> Option<usize> {
+    let rest = text[start..].trim_ascii_start();
     // `E'…'` has escapes, and `N'…'` is Unicode.
-    let before = before.strip_suffix(['E', 'N']).unwrap_or(before).trim_ascii_end();
-    if let Some(rest) = strip_ending(before.strip_suffix('(').unwrap_or(before), "password") {
-        !rest.ends_with(|c: char| c.is_alphanumeric() || "_-'\"".contains(c))
-            && sets_something(&statement(rest))
-    } else if ends_with_any(before, &[" by"]) {
-        let statement = statement(before);
-        statement.contains("identified ") && sets_something(&statement)
-    } else if let Some(rest) = before.strip_suffix('=').map(str::trim_ascii_end) {
-        if ends_with_any(rest, &[" password"]) {
-            let statement = statement(rest);
-            statement.trim_start() == "set password" || sets_login(&statement)
-        } else {
-            // An account precedes the `=`, unlike in the many comparisons of other statements.
-            let account = &rest.as_bytes()[rest.len().saturating_sub(MAX_ACCOUNT_BYTES)..];
-            (rest.ends_with('\'') || memchr(b'@', account).is_some())
-                && statement(rest).contains("set password for ")
+    let rest = rest.strip_prefix(['E', 'N']).unwrap_or(rest);
+    rest.starts_with('\'').then_some(text.len() - rest.len())
+}
+
+/// The verbs that a statement has had so far.
+#[derive(Clone, Copy, Default)]
+struct Statement {
+    read_until: usize,
+    sets: bool,
+    defines: bool,
+    defines_user: bool,
+}
+
+impl Statement {
+    /// Reads on to `end`, which must not decrease.
+    fn up_to(&mut self, lower: &str, end: usize) -> Self {
+        let start = lower.ceil_char_boundary(end.saturating_sub(MAX_STATEMENT_BYTES));
+        let unread = &lower[start.max(self.read_until)..end];
+        let current = unread.rsplit(';').next().unwrap_or(unread);
+        if end - current.len() > self.read_until {
+            *self = Self::default();
         }
-    } else {
-        false
+        self.read_until = end;
+
+        let mut follows_verb = false;
+        for word in current.as_bytes().split(|byte| !byte.is_ascii_lowercase()) {
+            self.defines_user |= follows_verb && word == b"user";
+            follows_verb = matches!(word, b"alter" | b"create");
+            self.defines |= follows_verb;
+            self.sets |= follows_verb || matches!(word, b"grant" | b"set");
+        }
+        *self
     }
-}
-
-/// The statement that ends with `before`, in lower case.
-fn statement(before: &str) -> String {
-    let start = before.ceil_char_boundary(before.len().saturating_sub(MAX_STATEMENT_BYTES));
-    before[start..].rsplit(';').next().unwrap_or_default().to_ascii_lowercase()
-}
-
-fn sets_something(statement: &str) -> bool {
-    let mut words = statement.split(|c: char| !c.is_ascii_alphabetic());
-    words.any(|word| matches!(word, "alter" | "create" | "grant" | "set"))
-}
-
-/// Unlike `UPDATE users SET password = '…'`, which stores a hash.
-fn sets_login(statement: &str) -> bool {
-    ["create ", "alter "].iter().any(|verb| statement.contains(verb))
 }
 
 fn quoted(text: &str, quote: usize) -> Option<Range<usize>> {

@@ -105,10 +105,11 @@ pub(crate) fn find(original: &str) -> Vec<Secret<'_>> {
             found.push(Secret::shaped(Kind::UrlPassword, password));
         }
     }
-    for credentials in authorization::find(text) {
+    let lower = text.to_ascii_lowercase();
+    for credentials in authorization::find(text, &lower) {
         found.push(Secret::shaped(Kind::Credentials, credentials));
     }
-    for password in sql::passwords(text) {
+    for password in sql::passwords(text, &lower) {
         found.push(Secret::shaped(Kind::Named, password));
     }
     for Assignment { name, value } in assignments::find(text) {
