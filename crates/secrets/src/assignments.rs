@@ -13,7 +13,7 @@ use crate::{
     names::{Place, ends_with_any, is_name_char, is_secret, name_before},
     pairs::{self, is_field_gap},
     sql,
-    values::{has_both_cases, has_letters_and_digits, is_doubtful, is_named_secret, is_random},
+    values::{has_both_cases, has_letters_and_digits, is_doubtful, is_random, is_secret_value},
 };
 
 /// A shorter value with letters and digits is more likely a type, such as `u8`.
@@ -156,7 +156,7 @@ impl Assignment {
                 // A program or a host, as in `sudo -p password: mkfs.ext4`.
                 || separator.ends_with(' ') && value.contains('.') && !has_both_cases(value) && !is_random(value)
                 || is_attribute(value, is_setting));
-        if is_code || !is_named_secret(name, value) {
+        if is_code || !is_secret(Place::Body, name) || !is_secret_value(name, value) {
             return None;
         }
 

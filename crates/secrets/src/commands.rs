@@ -14,7 +14,7 @@ use crate::{
     readable::{is_readable, is_switch},
     shapes,
     text::{Encoding, Kind, Secret, hideable_secrets},
-    values::{has_letters_and_digits, is_doubtful, is_named_secret, is_random, is_secret_value},
+    values::{has_letters_and_digits, is_doubtful, is_random, is_unmistakable},
 };
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
@@ -327,7 +327,9 @@ pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<us
     if is_command_name(field) {
         found.extend(in_wrapped_clients(words));
     }
-    let found = found.into_iter().filter(|(at, secret)| is_unmistakable(secret, words[*at]));
+    let found = found
+        .into_iter()
+        .filter(|(at, secret)| is_unmistakable(secret.name, &words[*at][secret.range.clone()]));
     let mut found: BTreeSet<usize> = found.map(|(at, _)| at).collect();
 
     // Hiding leaves out a value that could be a path or a database, but a refusal need not.
@@ -337,9 +339,9 @@ pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<us
         if option.starts_with("--")
             && !option.contains('=')
             && !value.starts_with('-')
-            && is_named_secret(option, value)
+            && is_secret(Place::Body, option)
             && has_letters_and_digits(value)
-            && !is_doubtful(option, value)
+            && is_unmistakable(option, value)
             && !(option == "--password" && *prompts)
         {
             found.insert(index + 1);
@@ -352,11 +354,6 @@ pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<us
 fn is_prompting_client(program: &str) -> bool {
     MYSQL_CLIENTS.contains(&program)
         || matches!(program, "psql" | "pg_dump" | "pg_restore" | "dropdb" | "dropuser")
-}
-
-fn is_unmistakable(secret: &Secret<'_>, word: &str) -> bool {
-    let value = &word[secret.range.clone()];
-    is_secret_value(secret.name, value) && !is_doubtful(secret.name, value)
 }
 
 /// A client's arguments end at an operator. They also end at the next client but one, which keeps
@@ -403,11 +400,10 @@ pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
         }
 
         for (at, secret) in secrets {
-            let start = words[at].as_ptr().addr() - text.as_ptr().addr();
             let value = words[at][secret.range.clone()].trim_start_matches(['"', '\'']);
-            let range = secret.range.end - value.len()..secret.range.end;
-            if is_unmistakable(&Secret { range: range.clone(), ..secret }, words[at]) {
-                found.push(Secret { range: start + range.start..start + range.end, ..secret });
+            let start = value.as_ptr().addr() - text.as_ptr().addr();
+            if is_unmistakable(secret.name, value) {
+                found.push(Secret { range: start..start + value.len(), ..secret });
             }
         }
     }

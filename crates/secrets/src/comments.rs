@@ -27,17 +27,13 @@ pub fn without_comment_markers(text: &str, secret: Range<usize>) -> Vec<Range<us
     let mut parts = Vec::new();
     let mut start = 0;
     for (at, _) in value.match_indices(['-', '#']) {
-        if let Some(marker) =
-            LINE_COMMENT_MARKERS.iter().find(|marker| value[at..].starts_with(**marker))
-        {
-            if start < at {
-                parts.push(secret.start + start..secret.start + at);
-            }
+        let marker = LINE_COMMENT_MARKERS.iter().find(|marker| value[at..].starts_with(**marker));
+        if let Some(marker) = marker {
+            parts.push(secret.start + start..secret.start + at);
             start = at + marker.len();
         }
     }
-    if start < value.len() {
-        parts.push(secret.start + start..secret.start + value.len());
-    }
+    parts.push(secret.start + start..secret.start + value.len());
+    parts.retain(|part| !part.is_empty());
     parts
 }

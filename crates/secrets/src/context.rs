@@ -6,10 +6,10 @@ use crate::{
     authorization, commands,
     free_text::mask,
     json::{self, Field, Json},
-    names::{ends_with_any, is_any},
+    names::{Place, ends_with_any, is_any, is_secret},
     pairs,
     text::{Kind, first_kind},
-    values::{is_doubtful, is_named_secret, is_resource_name},
+    values::{is_resource_name, is_unmistakable},
 };
 
 /// An error must stay short, and the sender chooses the names.
@@ -63,9 +63,7 @@ impl<'a> Search<'a> {
         match value {
             Json::Object(fields) => self.visit_fields(fields, name),
             Json::List(items) => {
-                let words: Vec<&str> =
-                    items.iter().map(|item| item.as_str().unwrap_or("")).collect();
-                let arguments = commands::unmistakable_arguments(name, &words);
+                let arguments = commands::unmistakable_arguments(name, &json::words(items));
                 for (index, item) in items.iter().enumerate() {
                     self.path.push(Step::Item(index));
                     if let Some(text) = item.as_str() {
@@ -93,8 +91,8 @@ impl<'a> Search<'a> {
 
             self.report(first_kind(name));
             if let Some(text) = value.as_str() {
-                let is_named = is_named_secret(name, text)
-                    && !is_doubtful(name, text)
+                let is_named = is_secret(Place::Body, name)
+                    && is_unmistakable(name, text)
                     && !self.is_at_declared_field()
                     && !(ends_with_any(name, &["secretkey"])
                         && is_resource_name(text)
@@ -114,11 +112,7 @@ impl<'a> Search<'a> {
     }
 
     fn is_at(&self, dotted: &str) -> bool {
-        let mut names = self.names();
-        let rest = names.next().and_then(|first| dotted.strip_prefix(first));
-        rest.and_then(|rest| {
-            names.try_fold(rest, |rest, name| rest.strip_prefix('.')?.strip_prefix(name))
-        }) == Some("")
+        self.names().flat_map(|name| name.split('.')).eq(dotted.split('.'))
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -140,24 +134,17 @@ impl<'a> Search<'a> {
         }
         let names: Vec<String> = self.names().map(mask).collect();
         let exemption = names.join(".").chars().take(MAX_PATH_CHARS).collect();
-        self.found.push(SecretField {
-            path: path.chars().take(MAX_PATH_CHARS).collect(),
-            exemption,
-            kind,
-        });
+        let path = path.chars().take(MAX_PATH_CHARS).collect();
+        self.found.push(SecretField { path, exemption, kind });
     }
 }
 
 /// The kind of a secret within the value of a field. Its `name` only says how to read the value.
 fn kind_of(name: &str, value: &str) -> Option<Kind> {
-    first_kind(value).or_else(|| {
-        if has_credentials(name, value) {
-            Some(Kind::Credentials)
-        } else {
-            let is_script = commands::is_command_name(name) && value.contains(' ');
-            (is_script && !commands::in_script(value).is_empty()).then_some(Kind::Named)
-        }
-    })
+    let is_script = commands::is_command_name(name) && value.contains(' ');
+    first_kind(value)
+        .or_else(|| has_credentials(name, value).then_some(Kind::Credentials))
+        .or_else(|| (is_script && !commands::in_script(value).is_empty()).then_some(Kind::Named))
 }
 
 fn has_credentials(name: &str, value: &str) -> bool {
@@ -165,7 +152,8 @@ fn has_credentials(name: &str, value: &str) -> bool {
 }
 
 fn is_paired_secret(label: &str, value: &str) -> bool {
-    pairs::is_secret(label, value) && !is_doubtful(label, value) || has_credentials(label, value)
+    pairs::is_secret_label(label, value) && is_unmistakable(label, value)
+        || has_credentials(label, value)
 }
 
 /// Whether an object names a Kubernetes Secret, so that its `secretKey` selects an entry.

@@ -167,9 +167,8 @@ impl<'a> Search<'a> {
         match value {
             Json::Object(fields) => self.visit_fields(fields, name, secrecy),
             Json::List(items) => {
-                let words: Vec<&str> =
-                    items.iter().map(|item| item.as_str().unwrap_or("")).collect();
-                let mut arguments = commands::in_list(name, &words).into_iter().peekable();
+                let mut arguments =
+                    commands::in_list(name, &json::words(items)).into_iter().peekable();
                 for (index, item) in items.iter().enumerate() {
                     let own = std::iter::from_fn(|| arguments.next_if(|(at, _)| *at == index));
                     let secrets = own.map(|(_, secret)| secret).collect();
@@ -222,15 +221,13 @@ impl<'a> Search<'a> {
 
     fn parts(&self, name: &str, text: &str, secrets: Vec<Secret<'_>>) -> Vec<Range<usize>> {
         let mut parts = hideable(text, Encoding::Plain);
-        for Secret { name, range, .. } in secrets.into_iter().chain(header_secrets(name, text)) {
+        let reads = || self.reads.get_or_init(|| Reads::new(self.root.strings()));
+        for secret in secrets.into_iter().chain(header_secrets(name, text)) {
             // In the argument `TOKEN=a@prod.example`, a host follows.
-            let stops =
-                if text[..range.start].ends_with('=') && !name.starts_with('-') { "@" } else { "" };
-            let is_variable = !name.is_empty() && !name.starts_with('-');
-            if !(is_variable
-                && self.reads.get_or_init(|| Reads::new(self.root.strings())).contains(name))
-            {
-                parts.extend(hideable_parts(text, range, stops));
+            let is_setting =
+                text[..secret.range.start].ends_with('=') && !secret.name.starts_with('-');
+            if !secret.variable().is_some_and(|name| reads().contains(name)) {
+                parts.extend(hideable_parts(text, secret.range, if is_setting { "@" } else { "" }));
             }
         }
         joined(text, parts)

@@ -139,12 +139,10 @@ fn has_header_word(name: &str) -> bool {
 
 /// Whether a text ends in one of `endings`, ignoring the case of ASCII letters.
 pub(crate) fn ends_with_any(text: &str, endings: &[&str]) -> bool {
-    endings.iter().any(|ending| strip_ending(text, ending).is_some())
-}
-
-pub(crate) fn strip_ending<'a>(text: &'a str, ending: &str) -> Option<&'a str> {
-    let (rest, end) = text.split_at_checked(text.len().checked_sub(ending.len())?)?;
-    end.eq_ignore_ascii_case(ending).then_some(rest)
+    endings.iter().any(|ending| {
+        let start = text.len().saturating_sub(ending.len());
+        text.as_bytes()[start..].eq_ignore_ascii_case(ending.as_bytes())
+    })
 }
 
 /// Whether a text is one of `words`, ignoring the case of ASCII letters.

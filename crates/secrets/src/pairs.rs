@@ -15,13 +15,6 @@ pub(crate) fn is_label_name(field: &str) -> bool {
     ends_with_any(field, &["name", "key", "field", "path"])
 }
 
-/// The labels among the string fields of an object. `type` counts only if there is no other.
-pub(crate) fn labels<'a>(fields: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Vec<&'a str> {
-    let has_label = fields.clone().any(|(field, _)| is_label_name(field));
-    let labels = fields.filter(|(field, _)| is_label_name(field) || !has_label && *field == "type");
-    labels.map(|(_, label)| label).collect()
-}
-
 /// Whether a character can stand between two fields of one object, even in a diff.
 pub(crate) fn is_field_gap(character: char) -> bool {
     character.is_whitespace() || "\"',&+\\\x1b".contains(character)

@@ -79,31 +79,30 @@ impl<'a> Secret<'a> {
     pub(crate) fn shaped(kind: Kind, range: Range<usize>) -> Self {
         Self { kind, range, name: "" }
     }
+
+    /// Its name, unless that is an option's.
+    pub fn variable(&self) -> Option<&'a str> {
+        Some(self.name).filter(|name| !name.is_empty() && !name.starts_with('-'))
+    }
 }
 
 /// The secrets of a text, except for JWTs. They can overlap.
 pub(crate) fn find(original: &str) -> Vec<Secret<'_>> {
     let text = &*without_colours(original);
     let mut found = Vec::new();
-    for line in private_keys::lines(text) {
-        if !is_mask(&text[line.clone()]) {
-            found.push(Secret::shaped(Kind::PrivateKey, line));
-        }
+    for line in private_keys::lines(text).into_iter().filter(|line| !is_mask(&text[line.clone()])) {
+        found.push(Secret::shaped(Kind::PrivateKey, line));
     }
-    for token in shapes::prefixed_tokens(text) {
-        if !is_example(&text[token.clone()]) {
-            found.push(Secret::shaped(Kind::Token, token));
-        }
+    for token in shapes::prefixed_tokens(text).filter(|token| !is_example(&text[token.clone()])) {
+        found.push(Secret::shaped(Kind::Token, token));
     }
 
     // Most strings of a context are single words, and all other secrets have a separator.
     if memchr3(b':', b'=', b' ', text.as_bytes()).is_none() {
         return found;
     }
-    for password in shapes::url_passwords(text) {
-        if !is_stand_in(&text[password.clone()]) {
-            found.push(Secret::shaped(Kind::UrlPassword, password));
-        }
+    for password in shapes::url_passwords(text).filter(|one| !is_stand_in(&text[one.clone()])) {
+        found.push(Secret::shaped(Kind::UrlPassword, password));
     }
     let lower = text.to_ascii_lowercase();
     for credentials in authorization::find(text, &lower) {
@@ -205,18 +204,14 @@ fn stops_after(before: &str, has_url: impl FnOnce() -> bool) -> &'static str {
     }
 }
 
-/// The parts of a secret that conceal nothing that could run. They end before any of `stops`.
+/// The parts of a secret that conceal nothing that could run. They end before its first operator,
+/// `../` or one of `stops`.
 pub(crate) fn hideable_parts(text: &str, secret: Range<usize>, stops: &str) -> Vec<Range<usize>> {
-    without_comment_markers(text, inert_start(text, secret, stops))
-}
-
-/// The part of a secret before its first operator, `../` or one of `stops`.
-fn inert_start(text: &str, secret: Range<usize>, stops: &str) -> Range<usize> {
     let value = &text[secret.clone()];
     let unpadded = value.trim_end_matches('=');
     let operator = unpadded.find(|c| !is_inert(c) || stops.contains(c));
     let length = operator.into_iter().chain(value.find("../")).min().unwrap_or(value.len());
-    secret.start..secret.start + length
+    without_comment_markers(text, secret.start..secret.start + length)
 }
 
 /// Applies `find` to each reading of a text and its encoding. Joins the ranges that overlap, and

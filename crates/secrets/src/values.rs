@@ -76,12 +76,12 @@ pub fn is_inert(character: char) -> bool {
     character.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(character)
 }
 
-/// Whether a field or a setting with this name and this value holds a secret.
-pub(crate) fn is_named_secret(name: &str, value: &str) -> bool {
-    names::is_secret(Place::Body, name) && is_secret_value(name, value)
+/// Whether the value under a secret's name is so surely a secret that a context must not have it.
+pub(crate) fn is_unmistakable(name: &str, value: &str) -> bool {
+    is_secret_value(name, value) && !is_doubtful(name, value)
 }
 
-/// Like [`is_named_secret`], if the name is known to be that of a secret.
+/// Whether the value under a secret's name could be that secret.
 pub(crate) fn is_secret_value(name: &str, value: &str) -> bool {
     // In Kubernetes, `secretKey` selects an entry of a Secret by its name.
     let is_selector = name.ends_with("ecretKey") && names::is_secret(Place::Command, value);

@@ -1,6 +1,6 @@
 //! Replaces secrets with placeholders.
 
-use std::{collections::BTreeSet, fmt::Write, ops::Range};
+use std::{collections::BTreeSet, ops::Range};
 
 use approval_secrets::{FieldRules, Hidden, JsonString, commands, in_json};
 use serde_json::{Map, Value};
@@ -113,11 +113,7 @@ pub fn mask_arguments(
 }
 
 fn placeholder(hash: [u8; 32]) -> String {
-    let mut text = PREFIX.to_owned();
-    for byte in &hash[..HASH_BYTES] {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("{PREFIX}{:032x}", u128::from_be_bytes(hash.as_chunks::<HASH_BYTES>().0[0]))
 }
 
 /// Escapes text that imitates a placeholder, for a line that [`mask`] cannot read.

@@ -12,9 +12,7 @@ mod saved_files;
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_secrets::{
-    Kind, Secret,
-    commands::{self, Argument},
-    is_inert, reads_variables_indirectly, without_comment_markers,
+    Kind, Secret, commands, is_inert, reads_variables_indirectly, without_comment_markers,
 };
 
 use self::saved_files::SavedFiles;
@@ -31,12 +29,11 @@ struct Candidate {
 }
 
 impl Candidate {
-    fn new(text: &Text, Secret { range, name, .. }: Secret<'_>, depth: usize) -> Self {
-        let is_variable = !name.is_empty() && !name.starts_with('-');
+    fn new(text: &Text, secret: Secret<'_>, depth: usize) -> Self {
         Self {
-            is_quoted: text.as_str()[..range.start].ends_with(['"', '\'']),
-            value: text.slice(range),
-            variable: is_variable.then(|| name.to_owned()),
+            is_quoted: text.as_str()[..secret.range.start].ends_with(['"', '\'']),
+            variable: secret.variable().map(str::to_owned),
+            value: text.slice(secret.range),
             depth,
         }
     }
@@ -96,8 +93,9 @@ impl Secrets {
     /// Visits the options of a complete command, with its wrappers.
     pub(crate) fn visit_command(&mut self, words: &[&Word], depth: usize) {
         let texts: Vec<&str> = words.iter().map(|word| word.as_str()).collect();
-        self.add_arguments(words, commands::in_mysql(&texts), depth);
-        self.add_arguments(words, commands::in_options(&texts), depth);
+        for (index, secret) in [commands::in_mysql(&texts), commands::in_options(&texts)].concat() {
+            self.add(words[index], secret, depth);
+        }
     }
 
     /// Visits the arguments of a known program that runs no other.
@@ -106,12 +104,6 @@ impl Secrets {
         let texts: Vec<&str> = [program].into_iter().chain(texts).collect();
         for (index, secret) in commands::in_client(&texts) {
             self.add(arguments[index - 1], secret, depth);
-        }
-    }
-
-    fn add_arguments(&mut self, words: &[&Word], found: Vec<Argument<'_>>, depth: usize) {
-        for (index, secret) in found {
-            self.add(words[index], secret, depth);
         }
     }
 
