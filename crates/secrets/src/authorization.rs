@@ -7,8 +7,9 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use memchr::memmem::Finder;
 
 use crate::{
+    encoding::is_base64url,
     names::{ends_with_any, is_any},
-    shapes::{is_base64url, length_of},
+    shapes::length_of,
     values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits, is_random, is_stand_in},
 };
 

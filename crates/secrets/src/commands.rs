@@ -5,7 +5,7 @@
 
 use std::{cell::LazyCell, collections::BTreeSet, ops::Range};
 
-use memchr::{memchr2, memchr2_iter, memrchr2};
+use memchr::{memchr, memchr2, memchr2_iter, memrchr2};
 
 use crate::{
     authorization,
@@ -64,7 +64,7 @@ pub fn in_urls_and_headers(text: &str) -> Vec<Secret<'_>> {
 /// The values in `NAME=value`, `--name=value`, `--option=NAME=value`, `a=1,NAME=value` and the
 /// query of a URL. They can overlap.
 pub fn in_word(word: &str) -> Vec<Secret<'_>> {
-    if !word.contains('=') {
+    if memchr(b'=', word.as_bytes()).is_none() {
         return Vec::new();
     }
 
@@ -188,8 +188,12 @@ fn programs<'a>(words: &[&'a str]) -> impl Iterator<Item = (usize, &'a str)> {
     words.iter().enumerate().filter_map(|(at, word)| {
         let previous = words[..at].last().unwrap_or(&"");
         let is_value = previous.len() > 2 && previous.starts_with("--") && !previous.contains('=');
-        (!is_value).then(|| (at, word.rsplit('/').next().unwrap_or(word)))
+        (!is_value).then(|| (at, without_directory(word)))
     })
+}
+
+fn without_directory(word: &str) -> &str {
+    &word[word.bytes().rposition(|byte| byte == b'/').map_or(0, |slash| slash + 1)..]
 }
 
 /// Only the program knows whether its option takes a value. So a word that could be a subcommand,
@@ -279,9 +283,10 @@ fn may_introduce_password(word: &str) -> bool {
 
 /// Whether a word names one of the clients of [`in_client`] and [`in_mysql`].
 fn is_client(program: &str) -> bool {
-    let options = ["-u", "-a", "-p", "-P"];
     MYSQL_CLIENTS.contains(&program)
-        || options.iter().any(|option| client_password(program, "login", option, "a:b").is_some())
+        || matches!(program, "curl" | "http" | "https" | "xh" | "redis-cli" | "valkey-cli")
+        || matches!(program, "mongo" | "mongosh" | "mongorestore" | "twine" | "sqlcmd")
+        || matches!(program, "docker" | "podman" | "az" | "oc" | "cf")
 }
 
 /// Whether a MySQL client surely reads the word after this one as an option, and not as a value.
@@ -381,8 +386,9 @@ fn in_wrapped_clients<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
 pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
     let mut found = Vec::new();
     let mut end = 0;
+    let mut searched_for_clients = 0;
     for at in memchr2_iter(b'-', b'=', text.as_bytes()) {
-        if at < end || !may_mark_secret(text, at) {
+        if at < end || !may_mark_secret(text, at, &mut searched_for_clients) {
             continue;
         }
         let (before, after) = text.as_bytes().split_at(at);
@@ -411,21 +417,27 @@ pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
 }
 
 /// Whether the `=` or `-` at `at` could belong to a secret's name or option. It spares most lines
-/// of a script from being split into words.
-fn may_mark_secret(text: &str, at: usize) -> bool {
+/// of a script from being split into words. The search for a client goes on from `searched`.
+fn may_mark_secret(text: &str, at: usize, searched: &mut usize) -> bool {
     let (before, rest) = text.split_at(at);
     if rest.starts_with('=') {
         let name = name_before(text, at);
         let is_in_query = text[..name.start].ends_with(['?', '&']);
         let name = &text[name];
-        return is_secret(Place::Command, name) || is_in_query && is_secret(Place::Query, name);
+        return (is_secret(Place::Command, name) || is_in_query && is_secret(Place::Query, name))
+            && !is_secret(Place::Body, name);
     }
     if before.bytes().next_back().is_some_and(|byte| is_name_char(byte.into())) {
         return false;
     }
 
     let option = &rest[..shapes::length_of(rest, |byte| is_name_char(byte.into()))];
-    matches!(option, "-H" | "--header")
-        || may_introduce_password(option)
+    let follows_client = may_introduce_password(option) && {
+        let unread = &before[std::mem::replace(searched, at)..];
+        let line = &unread[memrchr2(b'\n', b';', unread.as_bytes()).unwrap_or(0)..];
+        line.split(|c| !is_name_char(c)).any(is_client)
+    };
+    follows_client
+        || matches!(option, "-H" | "--header")
         || option.starts_with("--") && may_be_secret_label(option)
 }

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use memchr::memchr;
+
 use crate::{
     authorization, commands,
     free_text::mask,
@@ -141,7 +143,7 @@ impl<'a> Search<'a> {
 
 /// The kind of a secret within the value of a field. Its `name` only says how to read the value.
 fn kind_of(name: &str, value: &str) -> Option<Kind> {
-    let is_script = commands::is_command_name(name) && value.contains(' ');
+    let is_script = memchr(b' ', value.as_bytes()).is_some() && commands::is_command_name(name);
     first_kind(value)
         .or_else(|| has_credentials(name, value).then_some(Kind::Credentials))
         .or_else(|| (is_script && !commands::in_script(value).is_empty()).then_some(Kind::Named))

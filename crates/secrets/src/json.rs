@@ -102,20 +102,38 @@ impl<'a> Parser<'a> {
 
     fn string(&mut self, start: usize) -> Option<Json<'a>> {
         let bytes = self.text.as_bytes();
-        let mut has_escapes = false;
-        loop {
-            self.position += memchr2(b'"', b'\\', bytes.get(self.position..)?)? + 1;
-            if bytes[self.position - 1] == b'"' {
-                break;
+        let mut decoded = String::new();
+        let mut has_other_escapes = false;
+        let last = loop {
+            let end = self.position + memchr2(b'"', b'\\', bytes.get(self.position..)?)?;
+            let part = self.text.get(self.position..end)?;
+            self.position = end + 1;
+            if bytes[end] == b'"' {
+                break part;
             }
-            has_escapes = true;
+
+            // Decoding the usual escapes here spares a long script a second pass.
+            decoded += part;
+            decoded.push(match *bytes.get(self.position)? {
+                b'n' => '\n',
+                b't' => '\t',
+                escaped => {
+                    has_other_escapes |= !matches!(escaped, b'"' | b'\\' | b'/');
+                    escaped.into()
+                }
+            });
             self.position += 1;
-        }
+        };
 
         let written = &self.text[start..self.position];
-        // Half a surrogate pair cannot be decoded, so that string is read as it was written.
-        let decoded = if has_escapes { serde_json::from_str(written).ok() } else { None };
-        let text = decoded.map_or(Cow::Borrowed(&written[1..written.len() - 1]), Cow::Owned);
+        let text = if has_other_escapes {
+            // Half a surrogate pair cannot be decoded, so that string is read as it was written.
+            serde_json::from_str(written).map_or(written[1..written.len() - 1].into(), Cow::Owned)
+        } else if decoded.is_empty() {
+            last.into()
+        } else {
+            (decoded + last).into()
+        };
         Some(Json::String(start..self.position, text))
     }
 }

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use crate::encoding::is_base64url;
+
 /// Where a name occurs. `token` is a credential in a query, but often names the target in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
@@ -79,9 +81,12 @@ const REPETITIONS: [&str; 4] = ["again", "confirm", "confirmation", "repeat"];
 /// Whether a value with this name is a secret. A name with a slash is a path, whose content an
 /// approver must see.
 pub fn is_secret(place: Place, name: &str) -> bool {
-    if place != Place::Header && !may_have_secret_ending(name) || name.contains('/') {
-        return false;
-    }
+    (place == Place::Header || may_have_secret_ending(name))
+        && !name.contains('/')
+        && is_listed(place, name)
+}
+
+fn is_listed(place: Place, name: &str) -> bool {
     let plain = letters(name);
     let stem = plain.trim_end_matches(|c: char| c.is_ascii_digit());
     let stem = REPETITIONS.iter().find_map(|word| stem.strip_suffix(word)).unwrap_or(stem);
@@ -104,8 +109,9 @@ fn may_have_secret_ending(name: &str) -> bool {
     let mut next = || letters.next().unwrap_or_default().to_ascii_lowercase();
     let (last, middle, first) = (next(), next(), next());
     match &[first, middle, last] {
-        b"ain" | b"ase" | b"ass" | b"eat" | b"ial" | b"ion" | b"irm" | b"ken" | b"key" => true,
+        b"ain" | b"ase" | b"ass" | b"eat" | b"ial" | b"irm" | b"ken" | b"key" => true,
         b"ord" | b"pwd" | b"ret" | b"sig" | b"swd" | b"ure" | [_, b'p', b'w'] => true,
+        b"ion" => next() == b't' && next() == b'a' && next() == b'm',
         ending => !ending.is_ascii(),
     }
 }
@@ -123,12 +129,10 @@ fn is_abbreviated_password(stem: &str) -> bool {
 /// does not hold one.
 pub(crate) fn is_switch_name(name: &str) -> bool {
     let name = name.trim_start_matches('-');
-    SWITCH_WORDS.iter().any(|word| {
-        name.split_at_checked(word.len()).is_some_and(|(first, rest)| {
-            let is_camel_case = first == *word && rest.starts_with(char::is_uppercase);
-            is_camel_case || first.eq_ignore_ascii_case(word) && rest.starts_with(['-', '_'])
-        })
-    })
+    name.split_once(['-', '_']).is_some_and(|(first, _)| is_any(first, &SWITCH_WORDS))
+        || name
+            .split_once(char::is_uppercase)
+            .is_some_and(|(first, _)| SWITCH_WORDS.contains(&first))
 }
 
 fn has_header_word(name: &str) -> bool {
@@ -152,7 +156,7 @@ pub(crate) fn is_any(text: &str, words: &[&str]) -> bool {
 
 /// Whether a character can be part of the name of a variable, an option or a setting.
 pub(crate) fn is_name_char(character: char) -> bool {
-    character.is_ascii_alphanumeric() || matches!(character, '_' | '-' | '.')
+    u8::try_from(character).is_ok_and(is_base64url) || character == '.'
 }
 
 /// The name that ends before `end`, perhaps in quotes. It can be empty.
@@ -169,9 +173,9 @@ pub fn letters(name: &str) -> String {
     if !name.is_ascii() {
         return name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect();
     }
-    let mut letters = name.to_ascii_lowercase();
-    letters.retain(|c| c.is_ascii_alphanumeric());
-    letters
+    let mut letters = name.as_bytes().to_ascii_lowercase();
+    letters.retain(u8::is_ascii_alphanumeric);
+    String::from_utf8(letters).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use memchr::memchr_iter;
 use serde_json::{Map, Value};
 
 use crate::{
-    encoding::after_escape,
+    encoding::{after_escape, is_base64url},
     values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits},
 };
 
@@ -98,23 +98,17 @@ fn is_token(word: &str) -> bool {
 
 /// The runs of at least `min_bytes` letters, digits, `-` and `_`.
 fn long_words(text: &str, min_bytes: usize) -> impl Iterator<Item = Range<usize>> {
-    let bytes = text.as_bytes();
-    let mut start = 0;
+    let mut rest = text.as_bytes();
     std::iter::from_fn(move || {
         // Reads each window from its end, which skips most bytes of ordinary text.
-        while let Some(gap) =
-            bytes.get(start..start + min_bytes)?.iter().rposition(|byte| !is_base64url(*byte))
-        {
-            start += gap + 1;
+        while let Some(gap) = rest.get(..min_bytes)?.iter().rposition(|byte| !is_base64url(*byte)) {
+            rest = &rest[gap + 1..];
         }
-        let word = start..start + length_of(&text[start..], is_base64url);
-        start = word.end;
-        Some(word)
+        let start = text.len() - rest.len();
+        let length = length_of(&text[start..], is_base64url);
+        rest = &rest[length..];
+        Some(start..start + length)
     })
-}
-
-pub(crate) fn is_base64url(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'
 }
 
 /// The number of leading bytes in a class, which must have only ASCII.

@@ -97,24 +97,31 @@ pub(crate) fn find(original: &str) -> Vec<Secret<'_>> {
         found.push(Secret::shaped(Kind::Token, token));
     }
 
-    // Most strings of a context are single words, and all other secrets have a separator.
-    if memchr3(b':', b'=', b' ', text.as_bytes()).is_none() {
+    if !has_separator(text) {
         return found;
     }
     for password in shapes::url_passwords(text).filter(|one| !is_stand_in(&text[one.clone()])) {
         found.push(Secret::shaped(Kind::UrlPassword, password));
     }
-    let lower = text.to_ascii_lowercase();
-    for credentials in authorization::find(text, &lower) {
-        found.push(Secret::shaped(Kind::Credentials, credentials));
-    }
-    for password in sql::passwords(text, &lower) {
-        found.push(Secret::shaped(Kind::Named, password));
+    // Each keyword of these rules has one of these letters, unlike most short values.
+    if text.bytes().any(|byte| matches!(byte.to_ascii_lowercase(), b'b' | b'f' | b'w' | b'z')) {
+        let lower = text.to_ascii_lowercase();
+        for credentials in authorization::find(text, &lower) {
+            found.push(Secret::shaped(Kind::Credentials, credentials));
+        }
+        for password in sql::passwords(text, &lower) {
+            found.push(Secret::shaped(Kind::Named, password));
+        }
     }
     for Assignment { name, value } in assignments::find(text) {
         found.push(Secret::named(&original[name], value));
     }
     found
+}
+
+/// Most strings of a context are single words, in which only a token or a key can be a secret.
+fn has_separator(text: &str) -> bool {
+    memchr3(b':', b'=', b' ', text.as_bytes()).is_some()
 }
 
 /// As in `ghp_xxxxxxxxxxxxxxxx`.
@@ -125,7 +132,7 @@ fn is_example(token: &str) -> bool {
 /// The kind of one unmistakable secret in a text.
 pub(crate) fn first_kind(text: &str) -> Option<Kind> {
     // A short word is no token, and has no room for a name and its value.
-    if text.len() < MIN_TOKEN_BYTES && !text.bytes().any(|b| matches!(b, b':' | b'=' | b' ')) {
+    if text.len() < MIN_TOKEN_BYTES && !has_separator(text) {
         return None;
     }
     let mut secrets = find(text).into_iter();

@@ -160,7 +160,10 @@ fn is_placeholder(value: &str) -> bool {
         && names::is_secret(Place::Command, value);
     is_enclosed
         || is_variable
-        || ["${", "$(", "{{", "#{", "%("].iter().any(|opening| value.contains(opening))
+        || value
+            .as_bytes()
+            .array_windows()
+            .any(|pair| matches!(pair, b"${" | b"$(" | b"{{" | b"#{" | b"%("))
         || ["%s", "%v", "?"].contains(&value)
         || value.starts_with("YOUR_")
         || is_capitalised_name
@@ -169,7 +172,8 @@ fn is_placeholder(value: &str) -> bool {
 /// `****`, `xxxx`, or a value that shows only its ends, such as `sk-…3f9a`.
 pub(crate) fn is_mask(value: &str) -> bool {
     value.chars().all(|c| "*xX.#-".contains(c))
-        || ["***", "...", "…", "•"].iter().any(|gap| value.contains(gap))
+        || value.contains(['…', '•'])
+        || value.as_bytes().array_windows().any(|gap| matches!(gap, b"***" | b"..."))
 }
 
 pub(crate) fn is_digest(value: &str) -> bool {
