@@ -63,6 +63,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the last checks and reports may take. A client that reads nothing blocks our responses.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The default on Linux, so that one read can empty the pipe.
+const PIPE_CAPACITY_BYTES: usize = 64 * 1024;
+
 #[derive(clap::Args)]
 #[command(after_help = "\
 Put this command in front of the server's command in your MCP client's settings. The backend's \
@@ -121,7 +124,7 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
     let (copying, copied) = oneshot::channel::<()>();
     let observer = session.clone();
     thread::Builder::new().spawn(move || {
-        let output = BufReader::new(File::from(output));
+        let output = BufReader::with_capacity(PIPE_CAPACITY_BYTES, File::from(output));
         // An error means that the client is gone, so there is nobody to report it to.
         let _ = server_output::copy(
             output,

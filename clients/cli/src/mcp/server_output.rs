@@ -1,6 +1,6 @@
 //! Copies the server's output to the client, and parses its responses as they pass.
 //!
-//! A result can hold a large file, so no long line is ever held in memory.
+//! A result can hold a large file, so at most [`MAX_BUFFERED_BYTES`] of a line are in memory.
 
 use std::{
     collections::HashMap,
@@ -9,6 +9,7 @@ use std::{
 };
 
 use approval_api::json;
+use memchr::memchr;
 use serde::{
     Deserializer,
     de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor},
@@ -28,6 +29,10 @@ const KEPT_FIELDS: [&str; 7] =
 
 /// The notification with a task's state, which has the same fields as the result of `tasks/get`.
 const TASK_NOTIFICATION: &str = "notifications/tasks";
+
+/// A line up to this length is parsed from memory, which is several times faster than parsing a
+/// stream byte by byte.
+const MAX_BUFFERED_BYTES: usize = 2 * 1024 * 1024;
 
 const INVALID_RESPONSE: &str = "the server's response is invalid";
 pub(super) const UNFINISHED: &str = "the tool has not finished";
@@ -263,13 +268,21 @@ pub(super) fn copy<W: Write>(
 
 /// Copies one line without its line feed, and returns it if it is a response.
 fn copy_line(server: &mut impl BufRead, to: &mut impl Write) -> io::Result<Option<Response>> {
-    let mut line = BufReader::new(CopiedLine { from: &mut *server, to });
+    let mut line = CopiedLine { from: &mut *server, to };
+    let mut start = Vec::new();
+    line.by_ref().take(MAX_BUFFERED_BYTES as u64).read_to_end(&mut start)?;
+
     let mut message = Message::default();
-    let parsed = serde_json::Deserializer::from_reader(&mut line).deserialize_map(&mut message);
+    let parsed = if start.len() < MAX_BUFFERED_BYTES {
+        serde_json::Deserializer::from_slice(&start).deserialize_map(&mut message)
+    } else {
+        let whole = BufReader::new(start.as_slice().chain(&mut line));
+        serde_json::Deserializer::from_reader(whole).deserialize_map(&mut message)
+    };
     message.is_complete = parsed.is_ok();
+
     // The rest of a line that is not a response.
     io::copy(&mut line, &mut io::sink())?;
-    drop(line);
     server.skip_until(b'\n')?;
     Ok(message.response())
 }
@@ -283,7 +296,8 @@ struct CopiedLine<R, W> {
 impl<R: BufRead, W: Write> Read for CopiedLine<R, W> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let available = self.from.fill_buf()?;
-        let length = available.iter().take(buffer.len()).take_while(|byte| **byte != b'\n').count();
+        let available = &available[..available.len().min(buffer.len())];
+        let length = memchr(b'\n', available).unwrap_or(available.len());
         buffer[..length].copy_from_slice(&available[..length]);
         self.to.write_all(&buffer[..length])?;
         self.from.consume(length);
@@ -302,8 +316,12 @@ mod tests {
     #[test]
     fn output_is_copied_unchanged_and_only_responses_are_observed() {
         let large = format!(r#"{{"result":{{"content":"{}"}},"id":1}}"#, "x".repeat(50_000));
+        let padding = "x".repeat(MAX_BUFFERED_BYTES);
+        let streamed = format!(r#"{{"result":{{"content":"{padding}","isError":true}},"id":1}}"#);
         let lines = [
             (&*large, Some(Succeeded)),
+            (&*streamed, Some(Unknown)),
+            (&*padding, None),
             ("Listening on stdio", None),
             ("", None),
             (r#"{"id":1,"method":"roots/list"}"#, None),
