@@ -8,13 +8,14 @@ use futures_util::{StreamExt, stream};
 
 use crate::bench::{Bench, Caller, Deployment, contexts, inbox::Inbox, percentile, table::Row};
 
-const LOADS: u32 = 21;
+const LOADS: u32 = 9;
 
 struct Page {
     kilobytes: f64,
     median_ms: f64,
     /// Of the server and the database together.
     cpu_ms: f64,
+    database_ms: f64,
 }
 
 pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
@@ -39,6 +40,12 @@ pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
         Row::ratio(&format!("{work}: size"), many.kilobytes, few.kilobytes, "KB"),
         Row::ratio(&format!("{work}: server time"), many.median_ms, few.median_ms, "ms"),
         Row::ratio(&format!("{work}: processor time (target 4)"), many.cpu_ms, few.cpu_ms, "ms"),
+        Row::ratio(
+            &format!("{work}: the database's share"),
+            many.database_ms,
+            few.database_ms,
+            "ms",
+        ),
         Row::ratio(
             &format!("{work}, in one group: processor time"),
             grouped.cpu_ms,
@@ -124,7 +131,8 @@ async fn load(bench: &Bench, inbox: &Inbox, path: &str) -> Page {
     // The first load prepares the statements.
     inbox.text(path).await;
 
-    let cpu_before = bench.server_cpu() + bench.database_cpu();
+    let server_before = bench.server_cpu();
+    let database_before = bench.database_cpu();
     let mut bytes = 0;
     let mut times = Vec::new();
     for _ in 0..LOADS {
@@ -134,9 +142,11 @@ async fn load(bench: &Bench, inbox: &Inbox, path: &str) -> Page {
         bytes = response.error_for_status().unwrap().bytes().await.unwrap().len();
         times.push(start.elapsed());
     }
-    let cpu = (bench.server_cpu() + bench.database_cpu()).saturating_sub(cpu_before);
+    let database_cpu = bench.database_cpu().saturating_sub(database_before);
+    let cpu = bench.server_cpu() - server_before + database_cpu;
 
     Page {
+        database_ms: (database_cpu / LOADS).as_secs_f64() * 1e3,
         cpu_ms: (cpu / LOADS).as_secs_f64() * 1e3,
         kilobytes: bytes as f64 / 1e3,
         median_ms: percentile(&mut times, 50).as_secs_f64() * 1e3,
