@@ -1,4 +1,4 @@
-# Envoy in front of two servers. See "Behind a load balancer" in docs/guides/scaling.md.
+# Envoy in front of two servers. See README.md.
 static_resources:
   listeners:
     # Balances calls, for callers with tokens.
