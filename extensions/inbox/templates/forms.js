@@ -167,27 +167,39 @@ function store(key, choices) {
   else sessionStorage.setItem(key, JSON.stringify(choices));
 }
 
-// Drops the text of the last form if this page is the response to it: the server has then recorded
-// the text, or shows it again. A lost connection or a proxy's error page never gets here.
+/**
+ * @typedef {object} SentForm
+ * @property {string} key Where the choices of its page are stored.
+ * @property {string} page The URL of that page.
+ * @property {string} action
+ * @property {string[]} ids The requests that it decides.
+ */
+
+/**
+ * Drops the text of the last form if this page is the response to it: the server has then recorded
+ * the text, or shows it again. A lost connection or a proxy's error page never gets here.
+ * @returns {SentForm | undefined} The form, if it got no response.
+ */
 function settleSentForm() {
-  const sent = sessionStorage.getItem(SENT_KEY);
+  /** @type {SentForm | null} */
+  const sent = JSON.parse(sessionStorage.getItem(SENT_KEY) ?? "null");
   sessionStorage.removeItem(SENT_KEY);
   if (!sent) return;
-  const { key, action, ids } = JSON.parse(sent);
 
   const [load] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType("navigation"));
   const isRedirected = load.redirectCount > 0 && document.referrer.startsWith(`${location.origin}/`);
   // The address of a large group's result is too long for an ordinary redirect.
   const hasSucceeded = isRedirected || location.pathname === "/decided";
-  const wasRefused = location.href === action;
-  if (load.type === "back_forward" || !(hasSucceeded || wasRefused)) return;
+  const wasRefused = location.href === sent.action;
+  if (load.type === "back_forward" || !(hasSucceeded || wasRefused)) return sent;
 
-  const saved = sessionStorage.getItem(key);
-  if (saved) store(key, { ...JSON.parse(saved), sections: [], drafts: [] });
+  const saved = sessionStorage.getItem(sent.key);
+  if (saved) store(sent.key, { ...JSON.parse(saved), sections: [], drafts: [] });
   if (hasSucceeded)
-    sessionStorage.setItem(DECIDED_KEY, JSON.stringify([...ownDecisions(), ...ids].slice(-MAX_OWN_DECISIONS)));
+    sessionStorage.setItem(DECIDED_KEY, JSON.stringify([...ownDecisions(), ...sent.ids].slice(-MAX_OWN_DECISIONS)));
 }
-settleSentForm();
+const unanswered = settleSentForm();
+
 // A page from the back-forward cache does not run this module again.
 addEventListener("pageshow", ({ persisted }) => persisted && sessionStorage.removeItem(SENT_KEY));
 
@@ -202,6 +214,13 @@ export function rememberChoices(principal, url) {
   history.replaceState({ entry: history.state?.entry ?? performance.timeOrigin }, "", url);
   const key = `${history.state.entry} ${principal}`;
   const main = () => /** @type {HTMLElement} */ (document.querySelector("main"));
+
+  // Chromium forgets the state of an entry that fails to load, as after Back without a network.
+  if (unanswered?.page === location.href && unanswered.key.endsWith(` ${principal}`)) {
+    const choices = sessionStorage.getItem(unanswered.key);
+    sessionStorage.removeItem(unanswered.key);
+    if (choices) sessionStorage.setItem(key, choices);
+  }
 
   const saved = sessionStorage.getItem(key);
   if (saved) restoreChoices(main(), JSON.parse(saved));
@@ -223,7 +242,7 @@ export function rememberChoices(principal, url) {
     save();
     if (defaultPrevented || !(form instanceof HTMLFormElement) || form.method !== "post") return;
     const ids = new FormData(form).getAll("approval").map(idOf);
-    sessionStorage.setItem(SENT_KEY, JSON.stringify({ key, action: form.action, ids }));
+    sessionStorage.setItem(SENT_KEY, JSON.stringify({ key, page: location.href, action: form.action, ids }));
   });
   return save;
 }

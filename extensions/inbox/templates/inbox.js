@@ -294,7 +294,7 @@ if (currentRow)
 // The response to a form has the form's URL, which cannot be fetched. A form that is offered again
 // keeps that URL, so that a reload sends it again.
 if ((changes && refreshes !== "notice") || remembers !== undefined)
-  saveChoices = rememberChoices(principal, url && !url.startsWith(location.pathname) ? url : undefined);
+  saveChoices = rememberChoices(principal, url?.split("?")[0] === location.pathname ? undefined : url);
 enhance();
 localise(document);
 if (changes) {
