@@ -49,16 +49,17 @@ const CALLS: &[(Rpc, &str, &str, usize)] = &[
 ];
 
 /// The route, the person, the address, and its round trips, including the session's. Maria is an
-/// approver in all namespaces, and Noor only in a subtree.
+/// approver in all namespaces, and Noor only in a subtree. A list of pending requests takes two
+/// fewer if nothing like them was approved in the last hour.
 const PAGES: &[(&str, &str, &str, usize)] = &[
-    ("/", "maria", "/", 5),
-    ("/", "noor", "/", 5),
-    ("/approvals/{id}", "maria", "/approvals/{first}", 6),
-    ("/approvals/{id}", "maria", "/approvals/{repeated}", 7),
-    ("/approvals/{id}", "noor", "/approvals/{repeated}", 8),
+    ("/", "maria", "/", 8),
+    ("/", "noor", "/", 8),
+    ("/approvals/{id}", "maria", "/approvals/{first}", 9),
+    ("/approvals/{id}", "maria", "/approvals/{repeated}", 10),
+    ("/approvals/{id}", "noor", "/approvals/{repeated}", 11),
     ("/approvals/{id}/receipt", "maria", "/approvals/{used}/receipt", 13),
-    ("/review", "maria", "/review?approval={first}&approval={repeated}", 9),
-    ("/decided", "maria", "/decided?approval={first}&approval={repeated}", 7),
+    ("/review", "maria", "/review?approval={first}&approval={repeated}", 12),
+    ("/decided", "maria", "/decided?approval={first}&approval={repeated}", 10),
     ("/history", "maria", "/history", 4),
     ("/history", "noor", "/history", 5),
     ("/history.csv", "maria", "/history.csv", 4),
