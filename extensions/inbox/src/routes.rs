@@ -31,7 +31,7 @@ fn signed_in_routes() -> Vec<(RouteKind, &'static str, MethodRouter<Arc<Inbox>>)
         (Page, "/approvals/{id}", get(pages::approval::page)),
         (Page, "/approvals/{id}/receipt", get(pages::receipt_download::download)),
         (Page, "/review", get(pages::review::page)),
-        (Page, pages::outcomes::PATH, get(pages::outcomes::page)),
+        (Page, pages::outcome_link::PATH, get(pages::outcomes::page)),
         (Page, "/history", get(pages::history::page)),
         (Page, "/history.csv", export::route(Format::Csv)),
         (Page, "/history.json", export::route(Format::Json)),

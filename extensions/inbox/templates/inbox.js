@@ -190,6 +190,7 @@ function listen() {
 // Ignores a click on a decision that follows another click within a second, because it may have
 // been meant for another page. The stylesheet covers the first second of this one.
 const PAUSE_MS = 1000;
+const TOO_SOON = "Too soon after your last click. Wait a second.";
 let last = -Infinity;
 
 // A line below the buttons runs out when they work again.
@@ -218,8 +219,7 @@ addEventListener(
 
     const buttons = isPointer ? pressedButtons(event) : undefined;
     const isIgnored = buttons && (event.defaultPrevented || getComputedStyle(buttons).pointerEvents === "none");
-    if (isIgnored)
-      buttons.append(Object.assign(notice("Too soon after your last click. Press again."), { className: "too-soon" }));
+    if (isIgnored) buttons.append(Object.assign(notice(TOO_SOON), { className: "too-soon" }));
 
     // Opening the note or the reasons, or choosing one, loads no other page.
     if (event.target.closest(".common-reasons, .choice > :not([open]) > summary, .approval-note summary")) return;

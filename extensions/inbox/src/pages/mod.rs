@@ -11,7 +11,7 @@ mod group;
 pub(super) mod history;
 pub(super) mod insights;
 mod list_query;
-mod outcome_link;
+pub(super) mod outcome_link;
 pub(super) mod outcomes;
 pub(super) mod passkeys;
 pub(super) mod pending_list;

@@ -9,7 +9,7 @@ use approval_service::proto::links::link;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use uuid::Uuid;
 
-use super::outcomes::PATH;
+pub(crate) const PATH: &str = "/decided";
 
 const ENCODED_ID_CHARS: usize = 22;
 

@@ -37,8 +37,6 @@ use crate::{
     },
 };
 
-pub(crate) const PATH: &str = "/decided";
-
 /// The maximum total size of the contexts that are compared. Further requests with equal titles
 /// are told apart by their ids.
 const MAX_COMPARED_BYTES: usize = 1024 * 1024;
