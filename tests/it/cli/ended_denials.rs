@@ -31,6 +31,21 @@ async fn lifting_an_ended_denial_does_not_promise_a_new_request() {
 }
 
 #[tokio::test]
+async fn denial_shows_its_cooldown_until_it_is_lifted() {
+    let Fixture { server, alice, .. } = Fixture::new().await;
+    let id = pending(&server, "w1").await.id;
+    let viewer = Person::of("viewer", server.address);
+
+    alice.deny(&id).await;
+    let denied = viewer.runs(&["show", &id]).await;
+    alice.lift(&id).await.unwrap();
+    let lifted = viewer.runs(&["show", &id]).await;
+
+    assert!(denied.out.contains("\ncooldown   until "), "{denied:?}");
+    assert!(!lifted.out.contains("cooldown"), "{lifted:?}");
+}
+
+#[tokio::test]
 async fn repeating_a_lifted_denial_exits_with_6() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;

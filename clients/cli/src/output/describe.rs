@@ -352,6 +352,9 @@ impl Lines {
         let word = state.word;
         let rest = status_text(approval, &state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
+        if let Some(end) = display::cooldown_end(approval) {
+            self.add("cooldown", &format!("until {}", times::moment(Some(end))));
+        }
         self.add("note", display::quorum::why_unconfirmed(approval).unwrap_or_default());
         self.add("approvers", &display::quorum::can_be_approved_by(approval, quoted));
 
