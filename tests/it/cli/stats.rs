@@ -37,7 +37,7 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
          0 cancelled undecided, 0 pending)",
         "\napproved: 782 of 932 decided (84 %)\n",
         "\nrun_command 412 412 0 0 0 0 0\n",
-        "\nrun_command 412 14 0 0 0 4 s\n",
+        "\nrun_command 412 0 14 0 398 0 0 4 s\n",
         "\nrun_command: 412 approved and none denied, median 4 s. Consider a case or a budget.\n",
         "\ndeploy: 30 expired undecided, and 70 were decided.",
     ] {
@@ -62,7 +62,7 @@ async fn unknown_results_have_their_own_column() {
     backend.report(&used.id, OperationResult::Unknown, "").await.unwrap();
     let table = Person::of("viewer", server.address).runs(&["stats"]).await.out;
     let words = table.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words.contains("secret_write 1 0 1 0 0 "), "{table}");
+    assert!(words.contains("secret_write 1 0 0 1 0 0 0 "), "{table}");
 }
 
 #[tokio::test]

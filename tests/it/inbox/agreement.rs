@@ -72,7 +72,7 @@ const FATES: [&[Step]; 15] = {
 type CsvRow = BTreeMap<String, String>;
 
 /// A figure's name in `list --counted-as`, in the history's filter and in the JSON of `stats`.
-const FIGURES: [(&str, &str, &str); 12] = [
+const FIGURES: [(&str, &str, &str); 14] = [
     ("requests", "REQUESTS", "requests"),
     ("approved", "EVER_APPROVED", "approved"),
     ("denied", "DENIED", "denied"),
@@ -82,6 +82,8 @@ const FIGURES: [(&str, &str, &str); 12] = [
     ("pending", "PENDING", "pending"),
     ("used", "CONSUMED", "used"),
     ("never-used", "NEVER_USED", "unused"),
+    ("succeeded", "SUCCEEDED", "succeeded"),
+    ("unreported", "RESULT_UNREPORTED", "unreported"),
     ("failed", "FAILED", "failed"),
     ("unknown", "RESULT_UNKNOWN", "unknown"),
     ("allowed", "BUDGET_USED", "budgetUses"),
@@ -102,6 +104,8 @@ fn has_result(row: &CsvRow, result: &str) -> bool {
         "EXPIRED_UNDECIDED" => !is_decided && state == "expired",
         "WITHDRAWN_UNDECIDED" => !is_decided && state == "withdrawn",
         "CANCELLED_UNDECIDED" => !is_decided && ["revoked", "cancelled"].contains(&state),
+        "SUCCEEDED" => row["result"] == "succeeded",
+        "RESULT_UNREPORTED" => state == "consumed" && row["result"].is_empty(),
         "FAILED" => row["result"] == "failed",
         "RESULT_UNKNOWN" => row["result"] == "unknown",
         name => state.eq_ignore_ascii_case(name),

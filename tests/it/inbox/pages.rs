@@ -86,7 +86,7 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
 
     site.log_in(&mut browser, "alice", "/").await;
     browser.see("3 requests to review").await;
-    browser.press("link", "Secret write 3 requests from backend").await;
+    browser.press("link", "Write a secret 3 requests from backend").await;
     browser.press("button", "Select all 3").await;
 
     site.process.caller("bob").await.deny(&ids[1]).await;

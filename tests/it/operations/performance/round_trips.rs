@@ -69,10 +69,10 @@ const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/passkeys", "maria", "/passkeys", 2),
     ("/stop", "maria", "/stop", 4),
     ("/stop/check", "maria", "/stop/check?workspace=tree", 9),
-    ("/stopped", "maria", "/stopped?stop={stop}", 9),
+    ("/stopped", "maria", "/stopped?stop={stop}", 10),
     ("/stop/runs", "maria", "/stop/runs?stop={stop}", 10),
-    ("/stops", "maria", "/stops", 1),
-    ("/resume", "maria", "/resume?stop={stop}", 4),
+    ("/stops", "maria", "/stops", 5),
+    ("/resume", "maria", "/resume?stop={stop}", 5),
 ];
 
 /// Forms, passkey prompts, and the stream of changes.
