@@ -52,7 +52,7 @@ def review(gate: Gate, request: proto.Approval) -> None:
 def main() -> None:
     gate = Gate(os.environ["APPROVAL_AUTHORITY_SERVER"], os.environ["APPROVAL_AUTHORITY_TOKEN_FILE"])
     # Each start begins with the pending requests, so there is no cursor to store.
-    watch = proto.WatchApprovalsRequest(start=proto.WATCH_START_PENDING, types=[proto.EVENT_TYPE_REQUESTED])
+    watch = proto.WatchApprovalsRequest(start=proto.WATCH_START_PENDING, event_types=[proto.EVENT_TYPE_REQUESTED])
     for message, _ in gate.subscribe(watch):
         request = message.approval if isinstance(message, proto.Event) else message
         if isinstance(request, proto.Approval) and request.reviewable and request.action == "run_sql":

@@ -151,7 +151,7 @@ fn only_an_approver_is_narrowed_by_actions() {
         r#"workspaces = ["*"]"#,
         r#"actions = ["deploy"]"#,
     ]);
-    assert_error(&text, 2, "only an approver binding can have actions");
+    assert_error(&text, 2, "only an approver binding or a reviewer binding can have actions");
 }
 
 #[test]
