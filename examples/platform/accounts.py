@@ -39,7 +39,9 @@ def user_with_login(login: str) -> User:
 def signed_in(request: Request) -> User:
     """Tabs share the cookie, so a page must say whom it shows before it can change anything."""
     session = request.cookies.get("session", "")
-    shown = request.headers.get("X-Page-Login", session if request.method == "GET" else "")
+    shown = request.headers.get("X-Page-Login", session if request.method == "GET" else None)
+    if session and shown is None:
+        raise HTTPException(400, "Send the login in the header X-Page-Login too.")
     if session and shown != session:
         raise HTTPException(412, "Somebody else has signed in since this page was loaded. Reload it.")
     return user_with_login(session)

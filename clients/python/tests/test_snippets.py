@@ -77,7 +77,7 @@ def test_readme_snippets_run(approver):
 
 
 def test_page_of_the_guide_lists_denies_and_approves(run, monkeypatch):
-    user = SimpleNamespace(tenant=str(uuid4()))
+    user = SimpleNamespace(id="olivia", tenant=str(uuid4()))
     token = Path(run["tokens"]["approver"]).read_text()
     accounts = SimpleNamespace(User=object, session_user=lambda: user, token_for=lambda _: token)
     monkeypatch.setitem(sys.modules, "accounts", accounts)
@@ -92,10 +92,12 @@ def test_page_of_the_guide_lists_denies_and_approves(run, monkeypatch):
     with TestClient(names["app"]) as client:
 
         def decide(shown, **verdict):
-            return client.post(f"/approvals/{shown['id']}", json={"request_hash": shown["requestHash"], **verdict})
+            body = {"user_id": user.id, "request_hash": shown["requestHash"], **verdict}
+            return client.post(f"/approvals/{shown['id']}", json=body)
 
         second, first = client.get("/approvals").json()
         assert first["title"] == "Delete workspace w1"
+        assert decide(first, decision="approve", user_id="omar").status_code == 412
         without_reason = decide(first, decision="deny")
         assert without_reason.status_code == 400 and "reason" in without_reason.json()["message"]
         assert decide(first, decision="deny", reason="still in use").status_code == 200

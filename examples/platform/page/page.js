@@ -35,7 +35,7 @@ function element(tag, className, ...children) {
 }
 
 function errorMessage({ code, message, detail }) {
-  if (code) return `${message} (${code})`;
+  if (code) return code === "UNAVAILABLE" ? message : `${message} (${code})`;
   // FastAPI lists the invalid fields.
   return Array.isArray(detail) ? detail.map(({ loc, msg }) => `${loc.at(-1)}: ${msg}`).join("\n") : detail;
 }
@@ -71,7 +71,7 @@ function hasChanged(part, data) {
   return drawn.get(part) !== previous;
 }
 
-const blockedNotice = ({ blockedReason }) => blockedReason && `This request is blocked: ${blockedReason}.`;
+const blockedNotice = ({ blockedReason }) => blockedReason && `This request is blocked (${blockedReason}).`;
 
 function card(approval, members) {
   const { id, context = {}, readerView, verdicts = [], additionalReasons = [] } = approval;
