@@ -135,11 +135,16 @@ impl ApprovalService {
         let visibility = StopVisibility::read_overlaps(&store, &reader, namespace, &stops).await?;
         stops.retain(|stop| visibility.overlaps(stop));
         let first = stops.iter().map(|stop| stop.stop_time).min().ok_or(Error::StopNotFound)?;
+        // Operations run again after a resume, and would bury those from before the stop.
+        let last = stops.iter().map(|stop| stop.stop_time).max();
+        let until = last
+            .filter(|_| stops.iter().all(|stop| stop.is_resumed))
+            .and_then(|time| time.checked_add(SignedDuration::from_micros(1)).ok());
 
         let mut search = ApprovalQuery {
             include_descendants: true,
             states: vec![State::Consumed],
-            period: Period { since: first.checked_sub(REVIEWED_PERIOD).ok(), until: None },
+            period: Period { since: first.checked_sub(REVIEWED_PERIOD).ok(), until },
             budget_uses: BudgetUses::Included,
             ..ApprovalQuery::default()
         };

@@ -68,6 +68,12 @@ async fn result_links_to_what_ran_in_the_stops_scope() {
     let runs = format!("/stop/runs?stop={stop}");
     check(&result, &["was cancelled", &runs], &["will be", "Resume"]);
     check(&olga.read(&runs).await, &[&ids[0]], &[&ids[1], &ids[2], &open.id]);
+
+    alice.resume(&stop).await.unwrap();
+    let call = for_person(SAM, delete_workspace("payments-eu"));
+    let later = site.backend.obtain_approval(&alice, call.clone()).await;
+    site.backend.require_approved(call).await;
+    check(&olga.read(&runs).await, &[&ids[0]], &[&later]);
 }
 
 #[tokio::test]
