@@ -1838,7 +1838,8 @@ type ReaderView struct {
 	Stop *Stop `protobuf:"bytes,6,opt,name=stop,proto3" json:"stop,omitempty"`
 	// Only from GetApproval: the approval to compare it with. That is the last run of
 	// its series, or else the request for the same workspace and action that was most
-	// recently approved or used. Empty if there is none that the caller may read.
+	// recently approved or used. Empty if there is none that the caller may read, or if
+	// a program approved that request.
 	ComparedApprovalId string `protobuf:"bytes,8,opt,name=compared_approval_id,json=comparedApprovalId,proto3" json:"compared_approval_id,omitempty"`
 	// Whether on_behalf_of is exactly one of the caller's names, so that you can
 	// show "for you". The rule against self-approval also matches similar names.

@@ -215,7 +215,11 @@ impl ApprovalService {
             None => last_approved,
         };
         if let Some(id) = compared_id {
-            reader.compared = self.if_visible(caller, namespace, id).await?;
+            // A comparison draws attention away from what is unchanged, and no person has read what
+            // a program approved. A series is compared with its last run, whoever allowed it.
+            let compared = self.if_visible(caller, namespace, id).await?;
+            let is_in_series = approval.request.series.is_some();
+            reader.compared = compared.filter(|one| is_in_series || !one.is_decided_by_reviewer());
         }
         caller.check_again()?;
         Ok(reader)

@@ -43,6 +43,8 @@ impl ApprovalService {
         let since = now - APPROVED_WINDOW;
         let mut peers =
             store.recently_approved(namespace, &like, since, MAX_APPROVED_PEERS).await?;
+        // Otherwise a requester could make an odd request look usual, without any person's help.
+        peers.retain(|one| !one.is_decided_by_reviewer());
         peers.extend(unlisted);
 
         // A request that was approved between the reads is in both.

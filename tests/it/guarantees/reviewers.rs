@@ -45,6 +45,8 @@ async fn reviewers_approval_works_once_and_is_marked() {
 
     let next = backend.require_pending(call).await;
     assert!(next.reviewable);
+    let view = alice.get(&next.id).await.unwrap().reader_view.unwrap();
+    assert_eq!(view.compared_approval_id, "");
     assert!(!alice.approve(&next.id).await.verdicts[0].by_reviewer);
 }
 
@@ -266,5 +268,39 @@ async fn schema_refuses_a_programs_verdict_on_a_request_that_is_not_reviewable()
             format!("UPDATE approval_authority.approvals SET {change} WHERE action = 'run_sql'");
         let error = service.batch_execute(&update).await.unwrap_err();
         assert!(error.as_db_error().unwrap().message().contains(refusal), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn policy_commands_know_the_key() {
+    let Fixture { server, backend, .. } = fixture().await;
+    backend.require_pending(staging("w1", "a")).await;
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        let path = dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.to_str().unwrap().to_owned()
+    };
+    let with_key = write("with.toml", &policy());
+    let without_key = write("without.toml", &policy().unset("actions.run_sql.cases"));
+    let example = "[[tests]]\nname = 'staging'\naction = 'run_sql'\nworkspace = 'w1'\n\
+                   context = { database = 'staging', sql = 'a' }\nexpect = 'hold'\n";
+    let expects_person = write("person.toml", example);
+    let expects_program = write("program.toml", &format!("{example}reviewer = true"));
+    let context = r#"{"database": "staging", "sql": "a"}"#;
+    let operation = ["--action", "run_sql", "--workspace", "w1", "--context", context];
+    let explain =
+        [&["policy", "explain", "--policy", with_key.as_str()][..], &operation[..]].concat();
+    let viewer = Person::of("viewer", server.address);
+
+    for (arguments, expected) in [
+        (explain, "until 1 person or a reviewer program"),
+        (vec!["policy", "test", &with_key, &expects_program], "1 of 1 tests passed"),
+        (vec!["policy", "test", &with_key, &expects_person], "actual:   reviewer = true"),
+        (vec!["policy", "compare", &with_key], "0 of 1 recorded requests"),
+        (vec!["policy", "compare", &without_key], "1 approval, a program may approve"),
+    ] {
+        let ran = viewer.runs(&arguments).await;
+        assert!(ran.out.contains(expected), "{arguments:?}: {ran:?}");
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     export::rows,
     harness::{request, request_with},
     program::Person,
-    samples::series::execute,
+    samples::{reviews, series::execute},
 };
 
 /// The page of an approval, and the output of `show`.
@@ -36,6 +36,24 @@ async fn lists_tell_a_lifted_denial_from_one_that_stands() {
         assert_eq!(browser.read("/history").await.contains("lifted"), is_lifted);
         bob.lift(&denied.id).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn page_and_terminal_say_that_a_program_decided() {
+    let site = OidcInbox::with_policy(&reviews::tables_for_stranger()).await;
+    let backend = site.process.caller("backend").await;
+    let program = site.process.caller("stranger").await;
+    let approved = backend.obtain_approval(&program, reviews::staging("w1", "a")).await;
+    let denied = backend.require_pending(reviews::staging("w2", "a")).await.id;
+    program.deny(&denied).await;
+
+    for id in [approved, denied] {
+        for view in views(&site, &id).await {
+            assert!(view.contains("program stranger"), "{view}");
+        }
+    }
+    let history = Reader::new(&site, "alice", &["approvers"]).await.read("/history").await;
+    assert!(history.contains("program stranger"), "{history}");
 }
 
 #[tokio::test]

@@ -2,17 +2,16 @@
 
 use super::{SigningDeployment, limits::erase};
 use crate::{
-    harness::binding,
     program::Person,
-    samples::reviews::{policy, staging},
+    samples::reviews::{staging, tables_for_stranger},
+    server::policy_text,
 };
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn mark_of_a_reviewer_survives_erasure() {
     let site = SigningDeployment::new().await;
-    let reviewer = binding("reviewer", "stranger", "workspaces = ['*']\nactions = ['run_sql']");
-    let server = site.server_with(&(policy() + &reviewer)).await;
+    let server = site.server_with(&(policy_text() + &tables_for_stranger())).await;
     let backend = server.caller("backend").await;
     let id = backend.obtain_approval(&server.caller("stranger").await, staging("w1", "a")).await;
     backend.require_approved(staging("w1", "a")).await;

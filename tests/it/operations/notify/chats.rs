@@ -11,6 +11,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
+    samples::reviews,
     server::policy_text,
 };
 
@@ -68,6 +69,25 @@ async fn message_warns_that_the_action_was_just_denied() {
     chat.backend.require_pending(again).await;
     let text = chat.next_text().await;
     assert!(text.contains("Warning: `An approver denied a different request"), "{text}");
+}
+
+#[tokio::test]
+async fn message_says_that_a_program_decided() {
+    let mut receiver = Receiver::new().await;
+    let url = format!("http://{}/x", receiver.address);
+    let endpoint = Endpoint::new("chat", "slack", &url, "events = ['REQUESTED']");
+    let policy = policy_text() + &reviews::tables_for_stranger();
+    let Fixture { database, server, backend, .. } =
+        Fixture::start_with(|server| server.policy(&policy).notify(&endpoint.config, SHORT_DELAYS))
+            .await;
+    until_followed(&database, "chat").await;
+    let id = backend.require_pending(reviews::staging("w1", "a")).await.id;
+    receiver.next().await;
+
+    server.caller("stranger").await.approve(&id).await;
+
+    let text = receiver.next().await.json()["text"].to_string();
+    assert!(text.contains("program stranger"), "{text}");
 }
 
 #[tokio::test]

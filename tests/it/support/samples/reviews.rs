@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::{
     documents::read,
+    edit::Edit,
     fixture::Fixture,
     harness::request_with,
     server::{policy_text, tokens_text},
@@ -16,6 +17,11 @@ pub const LINTER: &str = "sql-linter";
 
 pub fn policy() -> String {
     format!("{}\n{}", policy_text(), read("examples/reviewer/policy.toml"))
+}
+
+/// The example's tables with `stranger` as the reviewer, for a server that has the usual tokens.
+pub fn tables_for_stranger() -> String {
+    read("examples/reviewer/policy.toml").must_replace(LINTER, "stranger")
 }
 
 /// The reviewer is in the approvers' group, which must give it nothing.
