@@ -160,6 +160,30 @@ async fn operation_needs_a_person_for_a_day_after_a_setback() {
 }
 
 #[tokio::test]
+async fn pending_request_needs_a_person_after_a_later_setback() {
+    let Fixture { server, backend, alice, .. } = fixture().await;
+    let linter = server.caller(LINTER).await;
+
+    for (workspace, other_sql) in [("sent-back", "a"), ("revoked", "a"), ("variant", "b")] {
+        let first = backend.require_pending(staging(workspace, "a")).await;
+        let other = for_person("sam", staging(workspace, other_sql));
+        let other = backend.require_pending(other).await.id;
+        assert!(first.reviewable);
+        if workspace == "revoked" {
+            alice.revoke(&other, "no").await.unwrap();
+        } else {
+            alice.ask_for_change(&other, "Why?").await;
+        }
+
+        let verdict = linter.decide(&first.id, Decision::Approve).await;
+
+        assert_error(verdict, Code::FailedPrecondition, "NOT_REVIEWABLE");
+        alice.approve(&first.id).await;
+        backend.require_approved(staging(workspace, "a")).await;
+    }
+}
+
+#[tokio::test]
 async fn every_operation_needs_a_person_after_a_failover() {
     let Fixture { database, server, backend, alice, .. } = fixture().await;
     let linter = server.caller(LINTER).await;

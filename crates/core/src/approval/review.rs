@@ -3,7 +3,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Approval, Terms, transition::after};
+use super::{Approval, PartialApproval, Request, State, Terms, transition::after};
 use crate::error::Error;
 
 /// How long only people decide after a [setback](ReviewHistory::last_setback).
@@ -56,6 +56,36 @@ pub fn check(approval: &Approval) -> Result<(), Error> {
     Err(Error::NotReviewable { reason })
 }
 
+/// Checks that a reviewable request has had no [setback](ReviewHistory::last_setback) while it was
+/// pending. Otherwise a reviewer could approve what a person has just sent back in another request.
+///
+/// `history` was read before the batch, and `changed` are the approvals of its earlier events.
+pub(super) fn check_no_later_setback<'a>(
+    request: &Request,
+    history: Option<&ReviewHistory>,
+    mut changed: impl Iterator<Item = &'a PartialApproval>,
+) -> Result<(), Error> {
+    let is_clear = history.is_some_and(|history| history.last_setback < Some(request.create_time));
+    if is_clear && !changed.any(|other| is_setback(other, request)) {
+        return Ok(());
+    }
+    let reason = "its action has since been denied or sent back in its workspace, or another \
+                  request for its operation has ended unused";
+    Err(Error::NotReviewable { reason })
+}
+
+fn is_setback(other: &PartialApproval, request: &Request) -> bool {
+    let operation = &request.operation;
+    let state = other.status.state;
+    let is_unused = !state.is_open() && state != State::Consumed;
+    let is_same_operation = other.request.denial_hash == operation.denial_hash;
+    let is_same_action = other.request.operation.workspace_id == operation.workspace_id
+        && other.request.operation.action == operation.action;
+
+    other.request.namespace == request.namespace
+        && (is_unused && is_same_operation || state == State::Denied && is_same_action)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,5 +98,21 @@ mod tests {
         approval.status.stale_time = Some(approval.request.create_time);
 
         assert_eq!(check(&approval), Err(Error::NotReviewable { reason: "it is stale" }));
+    }
+
+    #[test]
+    fn setback_in_the_same_batch_counts_and_so_does_a_missing_history() {
+        let approval = Approval::example();
+        let is_clear = |history: Option<ReviewHistory>, state| {
+            let mut other = PartialApproval::from(approval.clone());
+            other.status.state = state;
+            check_no_later_setback(&approval.request, history.as_ref(), [&other].into_iter())
+                .is_ok()
+        };
+        let clean = Some(ReviewHistory::default());
+
+        assert!(is_clear(clean, State::Pending) && is_clear(clean, State::Consumed));
+        assert!(!is_clear(clean, State::Denied) && !is_clear(clean, State::Revoked));
+        assert!(!is_clear(None, State::Pending));
     }
 }

@@ -276,13 +276,14 @@ impl FirstReads {
         let approvals_to_check =
             if has_stops { subjects.needing_stops(&approvals) } else { Vec::new() };
         let denial_keys = Vec::from_iter(inputs.values().filter_map(denial_of_named));
-        let (call_stops, retry_stops, stops, removed_passkeys, denials, ()) = tokio::try_join!(
+        let (call_stops, retry_stops, stops, removed_passkeys, denials, review_histories, ()) = tokio::try_join!(
             biased;
             stops::of_calls(tx, calls_to_check),
             stops::of_retries(tx, &subjects.calls, &inputs),
             stops::of_approvals(tx, &approvals_to_check),
             removed_passkeys::among(tx, subjects.passkeys(&approvals)),
             approvals::find(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
+            review::histories_of_targets(tx, &subjects.targets, &approvals),
             series.read_for_approvals(tx, &approvals),
         )?;
         for (job, stop) in call_stops.into_iter().chain(retry_stops.stops) {
@@ -300,7 +301,15 @@ impl FirstReads {
         inputs.retain(|job, _| !blocked_calls.contains(job));
         heads.retain(|namespace, _| locked_logs.contains(namespace));
         let series = series.by_key;
-        let snapshot = Snapshot { approvals, series, stops, removed_passkeys, lifted_denials, now };
+        let snapshot = Snapshot {
+            approvals,
+            series,
+            stops,
+            removed_passkeys,
+            lifted_denials,
+            review_histories,
+            now,
+        };
         let mut reads = BatchReads { heads, snapshot, blocked, inputs, paths: BTreeMap::new() };
         reads.add_paths(placements);
         Ok(reads)

@@ -1,6 +1,11 @@
-//! The earlier requests that determine whether a new one is reviewable.
+//! The other requests that determine whether one is reviewable.
 
-use approval_core::approval::review::ReviewHistory;
+use std::collections::BTreeMap;
+
+use approval_api::{digest::RequestHash, names::Namespace};
+use approval_core::approval::{
+    ApprovalKey, Operation, PartialApproval, State, review::ReviewHistory,
+};
 use tokio_postgres::types::ToSql;
 
 use super::jobs::{Calls, JobId};
@@ -53,36 +58,82 @@ LEFT JOIN LATERAL (
 ) AS open ON true
 GROUP BY q.job";
 
+/// An input row of [`HISTORIES`].
+struct Subject<'a> {
+    job: i64,
+    namespace: &'a Namespace,
+    operation: &'a Operation,
+    denial_hash: &'a RequestHash,
+}
+
 /// The history of each call whose terms allow a reviewer. Without such a call, it sends nothing.
 pub(super) async fn histories(
     tx: &Lease,
     calls: &Calls<'_>,
 ) -> Result<Vec<(JobId, ReviewHistory)>, StoreError> {
-    let mut variants = Vec::new();
+    let mut subjects = Vec::new();
     for (job, call) in calls.iter().filter(|(_, call)| call.terms.allows_reviewer) {
-        for hash in call.other_denial_hashes().iter().chain([&call.operation.denial_hash]) {
-            variants.push((*job, *call, hash));
+        let namespace = &call.namespace;
+        let operation = &call.operation;
+        for denial_hash in call.other_denial_hashes().iter().chain([&operation.denial_hash]) {
+            subjects.push(Subject { job: job.0, namespace, operation, denial_hash });
         }
     }
-    if variants.is_empty() {
-        return Ok(Vec::new());
+    let histories = read(tx, &subjects).await?;
+    Ok(histories.into_iter().map(|(job, history)| (JobId(job), history)).collect())
+}
+
+/// The history of each target that is pending and reviewable. Without one, it sends nothing.
+pub(super) async fn histories_of_targets(
+    tx: &Lease,
+    targets: &[ApprovalKey],
+    locked: &BTreeMap<ApprovalKey, PartialApproval>,
+) -> Result<BTreeMap<ApprovalKey, ReviewHistory>, StoreError> {
+    let mut subjects = Vec::new();
+    for (job, key) in (0_i64..).zip(targets) {
+        if let Some(approval) = locked.get(key)
+            && let Some(request) = approval.whole_request()
+            && approval.status.state == State::Pending
+            && request.is_reviewable
+        {
+            let namespace = &request.namespace;
+            let operation = &request.operation;
+            subjects.push(Subject {
+                job,
+                namespace,
+                operation,
+                denial_hash: &operation.denial_hash,
+            });
+        }
+    }
+    let histories = read(tx, &subjects).await?;
+    let with_history = |(job, key): (i64, &ApprovalKey)| Some((key.clone(), *histories.get(&job)?));
+    Ok((0_i64..).zip(targets).filter_map(with_history).collect())
+}
+
+async fn read(
+    tx: &Lease,
+    subjects: &[Subject<'_>],
+) -> Result<BTreeMap<i64, ReviewHistory>, StoreError> {
+    let mut histories = BTreeMap::new();
+    if subjects.is_empty() {
+        return Ok(histories);
     }
 
     let parameters: [&(dyn ToSql + Sync); 5] = [
-        &column(&variants, |(job, ..)| job.0),
-        &column(&variants, |(_, call, _)| call.namespace.as_str()),
-        &column(&variants, |(_, call, _)| call.operation.workspace_id.as_str()),
-        &column(&variants, |(_, call, _)| call.operation.action.as_str()),
-        &column(&variants, |(.., hash)| hash.as_bytes().as_slice()),
+        &column(subjects, |one| one.job),
+        &column(subjects, |one| one.namespace.as_str()),
+        &column(subjects, |one| one.operation.workspace_id.as_str()),
+        &column(subjects, |one| one.operation.action.as_str()),
+        &column(subjects, |one| one.denial_hash.as_bytes().as_slice()),
     ];
-    let mut histories = Vec::new();
     for row in &tx.rows(HISTORIES, &parameters).await? {
         let columns = Columns::of(row);
         let history = ReviewHistory {
             last_setback: columns.get("last_setback")?,
             has_open_approval: columns.get("has_open_approval")?,
         };
-        histories.push((JobId(columns.get("job")?), history));
+        histories.insert(columns.get::<i64>("job")?, history);
     }
     Ok(histories)
 }

@@ -226,6 +226,7 @@ impl TreeTransaction<'_> {
             stops,
             removed_passkeys: BTreeSet::new(),
             lifted_denials: Default::default(),
+            review_histories: Default::default(),
             now: self.log.now,
             approvals,
         })

@@ -5,9 +5,10 @@ use approval_api::names::WorkspaceId;
 use super::{Batch, Snapshot, cancel_if_stopped, open_approvals};
 use crate::{
     approval::{
-        Approval, ApprovalKey, ApprovalView, CancelCause, Decision, Event, EventKind, State,
+        Approval, ApprovalKey, ApprovalView, CancelCause, Decision, Entry, Event, EventKind, State,
         deadlines, lifted_denials,
         people::People,
+        review,
         transition::{self, Command, Transition},
     },
     error::Error,
@@ -54,6 +55,7 @@ impl Batch {
         let approval = self.approval(key)?;
         self.check_other_denials(&approval, command, people)?;
         self.check_reviewer_spares_others(&approval, command, people)?;
+        self.check_still_reviewable(&approval, command, people)?;
         let Transition { events, answer } = transition::apply(
             &approval,
             approval.annotations.last_run.as_deref(),
@@ -147,6 +149,27 @@ impl Batch {
         } else {
             Ok(())
         }
+    }
+
+    /// Refuses a reviewer's verdict on a request that has had a setback since it was made.
+    fn check_still_reviewable(
+        &self,
+        approval: &Approval,
+        command: &Command,
+        people: &People,
+    ) -> Result<(), Error> {
+        let Command::Decide { approver, .. } = command else { return Ok(()) };
+        let is_reviewable = approval.state() == State::Pending && approval.request.is_reviewable;
+        if !is_reviewable || !people.is_reviewer(&approver.principal) {
+            return Ok(());
+        }
+
+        let history = self.state.review_histories.get(&approval.key());
+        let changed = self.changes.entries.iter().filter_map(|(_, entry)| match entry {
+            Entry::Approval(event) => Some(&event.approval),
+            Entry::BudgetUsed(_) | Entry::Workspace(_) | Entry::Stop(_) => None,
+        });
+        review::check_no_later_setback(&approval.request, history, changed)
     }
 
     pub(super) fn apply_deadlines(

@@ -31,6 +31,7 @@ use super::{
     NewEntry, PartialApproval, Verdict, budget,
     gate::{self, GateOutcome, Require, RequireInputs},
     people::People,
+    review::ReviewHistory,
     series::{FirstRequest, Run, Series, SeriesKey},
     stop::Stop,
     transition::{self, Command},
@@ -67,6 +68,8 @@ pub struct Snapshot {
     /// of its operation. A denial that this batch lifts need not be added, because no request for
     /// an operation is pending during a denial's cooldown.
     pub lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
+    /// The history of each pending, reviewable request that a step may decide.
+    pub review_histories: BTreeMap<ApprovalKey, ReviewHistory>,
     /// The time of all events of the batch.
     pub now: Timestamp,
 }

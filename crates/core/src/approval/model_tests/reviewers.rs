@@ -229,6 +229,10 @@ impl Model for Reviewers {
         }
         if count_unused(&after.world) > count_unused(&before.world) {
             after.last_setback = Some(after.world.now);
+            for pending in after.world.approvals.iter().filter(|one| one.state() == State::Pending)
+            {
+                after.eligible.remove(&pending.id());
+            }
         }
         (after != *before).then_some(after)
     }

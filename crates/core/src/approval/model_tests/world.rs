@@ -144,12 +144,14 @@ impl World {
             (approval.key(), self.stops_of(&approval.request.operation.workspace_id))
         });
         let self_approvable = self.approvals.iter().filter(|one| one.request.self_approval);
+        let reviewable = self.approvals.iter().filter(|one| one.request.is_reviewable);
         let snapshot = Snapshot {
             approvals: approvals.collect(),
             series: self.series.clone(),
             stops: stops.collect(),
             removed_passkeys: self.removed_passkeys.clone(),
             lifted_denials: self_approvable.map(|one| (one.key(), self.lifted_for(one))).collect(),
+            review_histories: reviewable.map(|one| (one.key(), self.review_history())).collect(),
             now: self.now,
         };
         let (answers, changes) = batch::apply_steps(snapshot, steps.enumerate().collect());
