@@ -90,6 +90,10 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let query = FactsQuery { to_compare: Some(&approval), ..FactsQuery::default() };
     database.store().facts(&default, &query).await.unwrap();
     database.store().history(&default, &[&approval.request], 200).await.unwrap();
+    let like = [&approval.request.operation];
+    let since = approval.request.create_time - Duration::from_hours(1);
+    let approved = database.store().recently_approved(&default, &like, since, 250).await.unwrap();
+    assert!(approved.iter().any(|one| one.id() == approval.id()));
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();
         caller.reports.get_stats(request).await.unwrap();
