@@ -1,10 +1,15 @@
 //! Approvals are named by their ids, parts of them, and workspaces.
 
-use approval_client::proto::Approval;
+use approval_client::proto::{Approval, ApprovalState};
 
 use super::{asked, pending, short};
 use crate::{
-    database::Database, fixture::Fixture, harness::request, program::Person, samples::history::fill,
+    database::Database,
+    fake::{Fake, approved_response},
+    fixture::Fixture,
+    harness::request,
+    program::Person,
+    samples::history::fill,
 };
 
 #[tokio::test]
@@ -130,4 +135,29 @@ async fn short_id_finds_an_old_approval_but_an_open_one_comes_first() {
 
     let recent = alice.runs(&["show", &open.id[29..]]).await;
     assert!(recent.out.contains(&open.id), "fewer digits match only the newest: {recent:?}");
+}
+
+/// Version 0.2.0 ignores `id_suffix`.
+#[tokio::test]
+async fn ids_are_compared_even_if_the_server_ignores_the_filter() {
+    const IDS: [&str; 3] = [
+        "0198c0de-0003-7000-8000-00002233aabb",
+        "0198c0de-0002-7000-8000-00002233aabb",
+        "0198c0de-0001-7000-8000-000099999999",
+    ];
+    let approval = |id: &str| Approval {
+        id: id.to_owned(),
+        state: ApprovalState::Pending.into(),
+        ..Default::default()
+    };
+    let fake = Fake::new(|asked| Ok(approved_response(asked))).await;
+    let alice = Person::of("alice", fake.address);
+
+    fake.set_listed(vec![approval(IDS[2])]);
+    let nothing = alice.runs(&["show", "2233aabb"]).await;
+    assert!(nothing.err.contains("has this short id"), "{nothing:?}");
+
+    fake.set_listed(IDS.into_iter().map(approval).collect());
+    let ambiguous = alice.runs(&["show", "2233aabb"]).await;
+    assert_eq!(IDS.map(|id| ambiguous.err.matches(id).count()), [1, 1, 0], "{ambiguous:?}");
 }

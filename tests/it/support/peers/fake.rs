@@ -12,9 +12,9 @@ use std::{
 use approval_client::{
     Operation, User,
     proto::{
-        Approval, ApprovalState, ListStopsRequest, ListStopsResponse, NAMESPACE_KEY, Namespaced,
-        Outcome, RequireApprovalRequest, RequireApprovalResponse, WatchApprovalsRequest,
-        WatchApprovalsResponse,
+        Approval, ApprovalState, ListApprovalsRequest, ListApprovalsResponse, ListStopsRequest,
+        ListStopsResponse, NAMESPACE_KEY, Namespaced, Outcome, RequireApprovalRequest,
+        RequireApprovalResponse, WatchApprovalsRequest, WatchApprovalsResponse,
     },
 };
 use futures_util::{StreamExt, future::BoxFuture, stream, stream::BoxStream};
@@ -67,6 +67,7 @@ struct Shared {
     gate: Mutex<Box<Gate>>,
     streams: Mutex<Box<Streams>>,
     asked: Mutex<Vec<RequireApprovalRequest>>,
+    listed: Mutex<Vec<Approval>>,
     /// The open connections, by the client's address.
     connections: Mutex<HashMap<SocketAddr, std::net::TcpStream>>,
 }
@@ -96,6 +97,7 @@ impl Fake {
             gate: Mutex::new(Box::new(gate)),
             streams: Mutex::new(Box::new(streams)),
             asked: Mutex::default(),
+            listed: Mutex::default(),
             connections: Mutex::default(),
         });
         let fake = Self { address, shared: shared.clone() };
@@ -112,6 +114,11 @@ impl Fake {
         let serving = tonic::transport::Server::builder().add_service(fake.clone());
         tokio::spawn(serving.serve_with_incoming(connections));
         fake
+    }
+
+    /// Sets the response to ListApprovals, which ignores all filters.
+    pub fn set_listed(&self, approvals: Vec<Approval>) {
+        *self.shared.listed.lock() = approvals;
     }
 
     /// The keys of the calls so far.
@@ -225,6 +232,18 @@ impl ServerStreamingService<WatchApprovalsRequest> for Fake {
     }
 }
 
+impl UnaryService<ListApprovalsRequest> for Fake {
+    type Response = ListApprovalsResponse;
+    type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
+
+    fn call(&mut self, _: Request<ListApprovalsRequest>) -> Self::Future {
+        let approvals = self.shared.listed.lock().clone();
+        Box::pin(async move {
+            Ok(Response::new(ListApprovalsResponse { approvals, ..Default::default() }))
+        })
+    }
+}
+
 impl UnaryService<ListStopsRequest> for Fake {
     type Response = ListStopsResponse;
     type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
@@ -254,6 +273,11 @@ impl Service<http::Request<Body>> for Fake {
                 Some("RequireApproval") => {
                     let codec =
                         ProstCodec::<RequireApprovalResponse, RequireApprovalRequest>::default();
+                    Grpc::new(codec).unary(fake, request).await
+                }
+                Some("ListApprovals") => {
+                    let codec =
+                        ProstCodec::<ListApprovalsResponse, ListApprovalsRequest>::default();
                     Grpc::new(codec).unary(fake, request).await
                 }
                 Some("ListStops") => {
