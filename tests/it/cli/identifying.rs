@@ -95,6 +95,24 @@ async fn id_takes_precedence_over_a_workspace_of_the_same_name() {
     assert!(shown.out.contains(&other.id), "{shown:?}");
 }
 
+#[tokio::test]
+async fn workspace_cannot_take_over_the_short_id_of_a_closed_request() {
+    let Fixture { server, bob, .. } = Fixture::new().await;
+    let closed = pending(&server, "w1").await;
+    bob.deny(&closed.id).await;
+    let decoy = pending(&server, short(&closed)).await;
+    let alice = Person::of("alice", server.address);
+
+    let shown = alice.runs(&["show", short(&closed)]).await;
+    assert!(shown.out.contains(&closed.id) && !shown.out.contains(&decoy.id), "{shown:?}");
+    alice.runs(&["approve", short(&closed), "--request-hash", &decoy.request_hash]).await;
+    assert_eq!(bob.state(&decoy.id).await, ApprovalState::Pending);
+
+    let numbered = pending(&server, "20250101").await;
+    let shown = alice.runs(&["show", "20250101"]).await;
+    assert!(shown.out.contains(&numbered.id), "{shown:?}");
+}
+
 /// Adds an expired approval from 2020 whose id ends like this one, and returns its id.
 async fn add_old_twin(database: &Database, id: &str) -> String {
     let twin = format!("016f5e66-e800-7000-8000-0001{}", &id[28..]);

@@ -169,6 +169,7 @@ impl Authority {
         wanted: Wanted<'_>,
     ) -> Result<Approval, CommandFailure> {
         let mut is_whole_history = false;
+        let mut found: Vec<Approval> = Vec::new();
         for states in [wanted.states, &[]] {
             // A workspace stands only for approvals in the wanted states.
             if states.is_empty() && target.digits.is_empty() {
@@ -184,15 +185,24 @@ impl Authority {
                 _ => failure,
             })?;
             is_whole_history = listed.is_whole_history;
-            match target.candidates(&listed.approvals, wanted).as_slice() {
-                [] => {}
-                // A list lacks the details that come from stops and earlier requests.
-                [one] => return self.get(&one.id).await,
-                several => {
-                    let several: Vec<Approval> = several.iter().copied().cloned().collect();
-                    return Err(ambiguous(target, &several, &Listing::new(self, &several).await));
-                }
+
+            let candidates = target.candidates(&listed.approvals, wanted);
+            let is_by_id = candidates.iter().any(|one| target.is_part_of(&one.id));
+            if is_by_id || found.is_empty() {
+                found = candidates.into_iter().cloned().collect();
             }
+            // A short id in any state comes before a workspace. Otherwise a requester could close
+            // a request, and make another in a workspace that is named after its id.
+            if is_by_id || !found.is_empty() && target.digits.len() < SHORT_ID_DIGITS {
+                break;
+            }
+        }
+
+        match found.as_slice() {
+            [] => {}
+            // A list lacks the details that come from stops and earlier requests.
+            [one] => return self.get(&one.id).await,
+            several => return Err(ambiguous(target, several, &Listing::new(self, several).await)),
         }
 
         let failure = unknown(self, target, wanted, is_whole_history);
