@@ -12,7 +12,7 @@ use crate::{
     edit::Edit,
     fixture::Fixture,
     harness::{Caller, assert_error, request_with},
-    program::Person,
+    program::{Person, bare, run},
     requests::{delete_workspace, for_person},
     samples::reviews::{LINTER, fixture, policy, production, staging, tokens},
     watch,
@@ -324,7 +324,9 @@ async fn policy_commands_know_the_key() {
         (vec!["policy", "compare", &with_key], "0 of 1 recorded requests"),
         (vec!["policy", "compare", &without_key], "1 approval, a program may approve"),
     ] {
-        let ran = viewer.runs(&arguments).await;
+        let needs_server = arguments[1] == "compare";
+        let ran =
+            if needs_server { viewer.runs(&arguments).await } else { run(bare(&arguments)).await };
         assert!(ran.out.contains(expected), "{arguments:?}: {ran:?}");
     }
 }
