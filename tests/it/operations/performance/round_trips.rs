@@ -70,7 +70,7 @@ const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/stop", "maria", "/stop", 4),
     ("/stop/check", "maria", "/stop/check?workspace=tree", 9),
     ("/stopped", "maria", "/stopped?stop={stop}", 10),
-    ("/stop/runs", "maria", "/stop/runs?stop={stop}", 10),
+    ("/stop/runs", "maria", "/stop/runs?stop={stop}", 9),
     ("/stops", "maria", "/stops", 5),
     ("/resume", "maria", "/resume?stop={stop}", 5),
 ];
