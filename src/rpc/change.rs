@@ -191,6 +191,9 @@ impl ApprovalService {
                 if approval.requested_by == caller.principal().as_str() {
                     convert::hide_aliases(&mut approval);
                 }
+                if caller.is_reviewer() {
+                    convert::hide_last_run(&mut approval, caller.principal(), caller.policy());
+                }
                 Ok(Attempt::Done(approval))
             }
             Attempt::Again(cause) => Ok(Attempt::Again(cause)),

@@ -107,7 +107,10 @@ fn describe(
         lines.add("role", &role(binding, names));
     }
 
-    if !status.roles.is_empty() {
+    if status.roles.iter().any(|binding| binding.role == "reviewer") {
+        // A reviewer can list neither requests nor stops.
+        lines.add("pending", &format!("{} for your actions", status.pending_count));
+    } else if !status.roles.is_empty() {
         let is_only_requester = status.roles.iter().all(|binding| binding.role == "requester");
         lines.add("pending", &pending(status.pending_count, is_only_requester, authority));
         for stop in &status.stops {

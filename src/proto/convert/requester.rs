@@ -9,10 +9,10 @@ use approval_policy::Policy;
 
 use super::{with_context, without_highlights};
 
-/// Removes the last run from an approval that its requester reads. The title may name the
-/// parameters of another requester's operation.
-pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
-    if approval.requested_by == reader.as_str()
+/// Removes the last run from an approval that its requester or a reviewer reads. The title may name
+/// the parameters of another requester's operation, or of another action.
+pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal, policy: &Policy) {
+    if (approval.requested_by == reader.as_str() || policy.people().is_reviewer(reader))
         && let Some(series) = &mut approval.series
     {
         series.last_run = None;

@@ -373,7 +373,7 @@ impl<'a> Reader<'a> {
         let operation = &approval.request.operation;
         let mut summary = convert::described(approval, &approval.annotations, policy, description);
         if !self.may_list(approval) {
-            convert::hide_last_run(&mut summary, self.caller.principal());
+            convert::hide_last_run(&mut summary, self.caller.principal(), policy);
             convert::hide_aliases(&mut summary);
         }
 
@@ -432,7 +432,7 @@ impl<'a> Reader<'a> {
         let mut outline =
             convert::without_highlights(approval, &approval.annotations, policy, String::new());
         if !self.may_list(approval) {
-            convert::hide_last_run(&mut outline, self.caller.principal());
+            convert::hide_last_run(&mut outline, self.caller.principal(), policy);
             convert::hide_aliases(&mut outline);
         }
 

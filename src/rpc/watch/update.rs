@@ -56,7 +56,7 @@ impl Update {
 
     /// Removes what a requester must not learn from its own request.
     fn redact(&self, approval: &mut proto::Approval) {
-        convert::hide_last_run(approval, &self.subscriber);
+        convert::hide_last_run(approval, &self.subscriber, &self.policy);
         if self.hides_aliases(approval) {
             convert::hide_aliases(approval);
         }

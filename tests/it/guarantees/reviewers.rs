@@ -330,3 +330,20 @@ async fn policy_commands_know_the_key() {
         assert!(ran.out.contains(expected), "{arguments:?}: {ran:?}");
     }
 }
+
+#[tokio::test]
+async fn reviewer_reads_neither_the_last_run_of_a_series_nor_stops() {
+    let Fixture { server, backend, alice, .. } = fixture().await;
+    let series_key = crate::edit::inline("['database']");
+    server.reload(&policy().add_key("actions.run_sql.series_key", series_key), &tokens()).await;
+    let linter = server.caller(LINTER).await;
+    backend.obtain_approval(&alice, staging("w1", "a")).await;
+    backend.require_approved(staging("w1", "a")).await;
+    let id = backend.require_pending(staging("w1", "b")).await.id;
+    assert!(alice.get(&id).await.unwrap().last_run().is_some());
+
+    let status = Person::of(LINTER, server.address).runs(&["status"]).await.out;
+    assert!(status.contains("1 for your actions") && !status.contains("stopped"), "{status}");
+    assert_eq!(linter.get(&id).await.unwrap().last_run(), None);
+    assert_eq!(linter.approve(&id).await.last_run(), None);
+}

@@ -22,7 +22,7 @@ const NO_WORKAROUND: &str = "Do not work around it.";
 
 const REPEAT: &str = "Repeat this call, unchanged and in the same directory, if it is still \
     wanted. This message grants no permission: the hook will check the call again, and let it run \
-    only if a person has approved it.";
+    only if it has been approved.";
 
 /// A repeated placeholder would be another command, with a wrong secret.
 const USE_ORIGINAL: &str =
