@@ -29,7 +29,8 @@ pub enum RequestEnd {
 }
 
 impl RequestEnd {
-    /// Reads the error of a call that named the request: its `ErrorReason` and its metadata `cause`.
+    /// Reads the error of a call that named the request: its `ErrorReason` and its metadata
+    /// `cause`.
     pub fn of_error(reason: &str, cause: Option<&str>) -> Self {
         match (reason, cause) {
             ("APPROVAL_NOT_FOUND", _) => Self::NotFound,

@@ -18,8 +18,9 @@ use super::{
 };
 
 /// For each request, the parameter that best tells apart the requests with its title, on one line:
-/// `role: admin (2 more differences)`. Empty if the title is unique, if the operations are the same, or if the
-/// approval was erased. A differing workspace id always wins, because a title can shorten that id.
+/// `role: admin (2 more differences)`. Empty if the title is unique, if the operations are the
+/// same, or if the approval was erased. A differing workspace id always wins, because a title can
+/// shorten that id.
 ///
 /// `isolate` wraps each piece of the requester's text, which is already escaped.
 pub fn differences(requests: &[(&Approval, &Summary)], isolate: fn(&str) -> String) -> Vec<String> {

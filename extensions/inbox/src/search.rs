@@ -39,9 +39,9 @@ const QUOTATION_MARKS: [char; 10] = ['"', '\'', '`', '“', '”', '„', '‘',
 
 impl Inbox {
     /// Keeps the approvals in which each word occurs, ignoring case, accents and quotation marks
-    /// around it: in the text of the approval's row, the action, the workspace's id, the reasons, the result's detail or
-    /// the parameters. Hidden values never match. A word also matches if it is the approval's id or
-    /// short id.
+    /// around it: in the text of the approval's row, the action, the workspace's id, the reasons,
+    /// the result's detail or the parameters. Hidden values never match. A word also matches if it
+    /// is the approval's id or short id.
     pub(super) async fn retain_matching(
         &self,
         caller: &Caller,

@@ -1,5 +1,5 @@
-//! The names that somebody may have meant. They come only from the workspaces that the caller's role
-//! covers, and are empty if they cannot be read in time.
+//! The names that somebody may have meant. They come only from the workspaces that the caller's
+//! role covers, and are empty if they cannot be read in time.
 
 use std::collections::{BTreeSet, HashSet};
 
