@@ -33,6 +33,7 @@ pending_ttl = "3d"
 
 [actions]
 plain = {}
+upload = {}
 delete = { title = "Delete {target} in {workspace}", fields = { target = "string" } }
 refund = { title = "Refund {amount} in {workspace}", fields = { amount = "number" } }
 no_cooldown = { deny_cooldown = "0s" }
@@ -188,7 +189,8 @@ pub fn call(kind: NoticeKind, number: u32) -> RequireApprovalRequest {
         NoticeKind::DangerousCommand => ("shell", json!({ "command": "terraform destroy" })),
         NoticeKind::Highlights => ("marked", json!({ "sql": "DROP TABLE a" })),
         NoticeKind::UnconfirmedBase => ("edit", json!({ "before": 3, "after": number })),
-        NoticeKind::NotShown => ("plain", json!({ "request": { "body_sha256": "ab" } })),
+        // Among the requests for `plain`, its row would show "Unlike the rest" instead.
+        NoticeKind::NotShown => ("upload", json!({ "request": { "body_sha256": "ab" } })),
         _ => ("plain", plain),
     };
     request_with(&workspace(kind), action, context)
