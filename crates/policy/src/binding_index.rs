@@ -116,7 +116,7 @@ fn keys<T: Clone>(selector: &Selector<T>) -> Vec<Option<T>> {
 
 impl Policy {
     /// The bindings of a principal and its groups, as ascending indices of [`Policy::bindings`]. It
-    /// leaves out the roles that the principal [cannot hold](Self::may_hold).
+    /// leaves out the roles that the principal cannot hold.
     pub fn bindings_of(&self, principal: &Principal, groups: &[Principal]) -> Vec<usize> {
         let BindingIndex { by_principal, by_group, .. } = &self.binding_index;
         let of_groups = groups.iter().filter_map(|group| by_group.get(group));
