@@ -4,7 +4,8 @@
 # rustup's programs, for shells that have not read its environment file.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
-debug := $(or $(CARGO_TARGET_DIR),target)/debug
+target := $(or $(CARGO_TARGET_DIR),target)
+debug := $(target)/debug
 
 PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)
 
@@ -20,7 +21,7 @@ run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" i
 # One build, so that both programs share their libraries.
 install: linker ## build the server and approvalctl, and install them in PREFIX/bin, by default ~/.cargo/bin
 	cargo build --release --locked --package approval-authority --package approval-cli --features approval-authority/jemalloc
-	install -D -t "$(PREFIX)/bin" $(debug)/../release/approval-authority $(debug)/../release/approvalctl
+	install -D -t "$(PREFIX)/bin" $(target)/release/approval-authority $(target)/release/approvalctl
 
 check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
 	cargo test --workspace --locked --lib
@@ -50,7 +51,7 @@ generate: binary ## regenerate the reference pages and the Go code after a chang
 
 pictures: binary ## regenerate the screenshots in docs/images; downloads Claude Code
 	FONTCONFIG_FILE=$$(scripts/tool fonts) && python=$$(scripts/tool python-pillow) && \
-	export FONTCONFIG_FILE PICTURES=$(abspath $(debug)/../pictures) && mkdir -p "$$PICTURES" && \
+	export FONTCONFIG_FILE PICTURES=$(abspath $(target)/pictures) && mkdir -p "$$PICTURES" && \
 	scripts/test all odd_name_among_200_requests heading_with_a_uuid lead_sees_who_has_approved first_screen_of_a_group page_shows_the_question && scripts/test all tenant_signs_up_grows && \
 	"$$python" scripts/pictures $(debug) "$$PICTURES"
 
@@ -82,7 +83,7 @@ mutants: linker ## check that the unit tests notice changes to the core's and th
 
 bench: postgres linker ## run the benchmarks, BENCH=peers only that one; compare figures only within one run
 	cargo build --profile ctl --locked --package approval-cli
-	install -D $(debug)/../ctl/approvalctl $(debug)/../release-lto/approvalctl
+	install -D $(target)/ctl/approvalctl $(target)/release-lto/approvalctl
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --profile release-lto --locked --features jemalloc --bench '$(or $(BENCH),*)' $(ARGS)
 
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
