@@ -12,7 +12,7 @@ func (g gates) limit(databaseURL string) system {
 	must(pool.Exec(ctx, "CREATE TABLE steps (id text, step text, PRIMARY KEY (id, step))"))
 
 	step := func(id, name string) {
-		must(g.backend.Require(ctx, approvals.Operation{WorkspaceID: "w1", Action: "read"}))
+		must(g.backend.Require(ctx, approvals.Operation{WorkspaceID: "w1", Action: "read", OnBehalfOf: approvals.Nobody}))
 		must(pool.Exec(ctx, "INSERT INTO steps (id, step) VALUES ($1, $2)", id, name))
 	}
 	return system{"limit", func(id string, _ bool) request {
