@@ -77,10 +77,15 @@ impl<'a> Name<'a> {
 }
 
 /// A name, folded: complete, without its domain, and without its tag too.
-pub(super) fn variants(name: &str) -> [String; 3] {
+pub(super) fn variants(name: &str) -> Vec<String> {
     let folded = fold(name);
     let name = Name::parse(&folded);
-    [name.text, name.local(), name.account()].map(str::to_owned)
+    distinct([name.text, name.local(), name.account()]).map(str::to_owned).collect()
+}
+
+/// Skips the forms of a name that equal the one before. Most names have only one form.
+pub(super) fn distinct<const N: usize>(forms: [&str; N]) -> impl Iterator<Item = &str> {
+    (0..N).filter(move |&at| at == 0 || forms[at] != forms[at - 1]).map(move |at| forms[at])
 }
 
 /// The addresses that a text wraps or encodes, folded. Each of these is `sam@a.example`:

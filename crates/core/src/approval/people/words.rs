@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::Bound};
 
-use super::name::Name;
+use super::name::{Name, distinct};
 use crate::approval::case_fold::{fold, is_one_word};
 
 /// The words of a text, folded, with one space between them.
@@ -23,7 +23,7 @@ impl Words {
     /// Whether the text contains a name as whole words, either verbatim or without its path, email
     /// domain or email tag.
     pub(super) fn mentions(&self, name: &str) -> bool {
-        Name::parse(name).short_forms().into_iter().any(|name| self.contains(&Self::of(name)))
+        distinct(Name::parse(name).short_forms()).any(|name| self.contains(&Self::of(name)))
     }
 
     fn contains(&self, name: &Self) -> bool {
