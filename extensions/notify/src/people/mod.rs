@@ -11,7 +11,7 @@
 //! | `state` | what the planner knows, and how events and sent messages change that |
 //! | `stop_queue`, `allowance`, `recipients` | parts of the state |
 //! | `run` | the loop: read, plan, send, record |
-//! | `read`, `source`, `texts` | read the logs and the table, and what to say about each event |
+//! | `read`, `source`, `drafts`, `texts` | read the logs and the table, and say what happened |
 //! | `sender`, `post`, `follow_ups`, `outdated` | carry out the steps |
 //! | `blocking` | keeps a large message from delaying other tasks |
 //!
@@ -19,6 +19,7 @@
 
 mod allowance;
 mod blocking;
+mod drafts;
 mod follow_ups;
 #[cfg(test)]
 mod model_tests;

@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 use super::{
     blocking,
+    drafts::Draft,
     follow_ups::DueFollowUps,
-    read::Draft,
     recipients::Recipients,
     sender::{Attempt, Failure, Sender},
     source::Source,
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     channels::{Addressee, Place},
     delivery::{Backoff, SendError},
-    message::{Message, StopFindings},
+    message::{Message, RequestText, StopFindings},
     worker::Skipped,
 };
 
@@ -142,7 +142,10 @@ impl Sender {
     }
 
     async fn remind(&self, draft: &Draft, parent: &MessageAddress, backoff: Backoff) -> Attempt {
-        let message = Message::reminder(&draft.text);
+        let logged = draft.source.read(&self.worker.store).await?;
+        let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+        let message = Message::reminder(&self.worker.texts(&[(event, &logged)]).await?.remove(0));
+
         let reply = self.channel.post(Place::Broadcast(parent), &message, backoff).await?;
         // The request's message is deleted, locked, or in the endpoint's former channel.
         if reply.address.is_none() {
@@ -156,26 +159,26 @@ impl Sender {
     /// `sequence_id` keeps the notification's id for a retry, if it can be cleared.
     pub(super) async fn post_digest(
         &self,
-        drafts: &[&Draft],
+        texts: Vec<RequestText>,
+        shown: &[Shown],
         follow_ups: Vec<Outdated>,
         sequence_id: &mut Option<Uuid>,
         backoff: Backoff,
     ) -> Attempt {
         let worker = &self.worker;
         let channel = self.channel.capabilities();
-        let shown: Vec<Shown> = drafts.iter().map(|draft| draft.shown.clone()).collect();
-        let texts = drafts.iter().map(|draft| draft.text.clone()).collect();
+        let is_all_pending = texts.iter().all(RequestText::is_pending);
         let due = self.follow_ups_for_a_post(follow_ups).await;
         let mut message = blocking::run(|| {
             Message::with_follow_ups(texts, &due.follow_ups, worker.public_url.as_ref())
         });
 
         // Only a notification that asks for nothing but decisions is cleared.
-        if channel.clears && drafts.iter().all(|draft| draft.text.is_pending()) {
+        if channel.clears && is_all_pending {
             message.sequence_id = Some(*sequence_id.get_or_insert_with(Uuid::new_v4));
         }
         if channel.is_chat || message.sequence_id.is_some() {
-            self.begin(&shown, None, message.sequence_id).await?;
+            self.begin(shown, None, message.sequence_id).await?;
         }
 
         // Follow-ups that the message lacked stay due.
@@ -183,7 +186,7 @@ impl Sender {
             worker.store.record_shown(&self.lease, &due.settled).await?;
         }
         if channel.edits {
-            worker.store.record_posted(&self.lease, &shown, None).await?;
+            worker.store.record_posted(&self.lease, shown, None).await?;
         }
         Ok(Outcome::Sent)
     }

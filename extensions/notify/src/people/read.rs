@@ -12,10 +12,10 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_policy::Policy;
+use approval_policy::{Policy, severity::Severity};
 use approval_service::extension::{
     StoreError,
-    deliveries::{EndpointLease, LoggedEvent, Outdated, Position, Shown},
+    deliveries::{EndpointLease, LoggedEvent, Outdated, Position},
     log_retry,
 };
 use jiff::Timestamp;
@@ -23,18 +23,15 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    source::{Source, reread_erased},
+    drafts::Drafts,
+    source::Source,
     state::{OutdatedMessage, State, Trigger, Unsent},
     texts::ApprovalEvent,
 };
 use crate::{
     channels::Capabilities,
-    message::RequestText,
     worker::{EndpointWorker, MAX_READ_SIZE},
 };
-
-/// The maximum total size of the drafts' parameters, which are kept only to find outliers.
-const MAX_PARAMETER_BYTES: usize = 2 * 1024 * 1024;
 
 /// How many poll intervals pass between two reads of the table, if this server has changed nothing.
 /// A server that has lost the lease may still record an edit.
@@ -51,8 +48,7 @@ pub(super) struct Reader<'a> {
     unread: VecDeque<(Namespace, Position)>,
     /// The logs whose last read found at least a page of events that may need no message.
     busy: HashSet<Namespace>,
-    /// One for each unsent request.
-    drafts: HashMap<Uuid, Draft>,
+    pub(super) drafts: Drafts,
     /// The approvals whose rows may lack an event that was read.
     changed: HashSet<ApprovalKey>,
     outdated: Vec<Outdated>,
@@ -60,16 +56,6 @@ pub(super) struct Reader<'a> {
     next_sweep: Option<Instant>,
     /// The policy that the messages about pending requests show. `None` if that is unknown.
     shown_policy: Option<Arc<Policy>>,
-}
-
-/// What a message will say about an unsent request.
-pub(super) struct Draft {
-    pub(super) text: RequestText,
-    pub(super) source: Source,
-    /// The event that the text shows.
-    pub(super) shown: Shown,
-    /// The time of the request's first unsent event.
-    since: Timestamp,
 }
 
 /// The events of one page that people will read about.
@@ -97,7 +83,7 @@ impl<'a> Reader<'a> {
             positions: HashMap::new(),
             unread: VecDeque::new(),
             busy: HashSet::new(),
-            drafts: HashMap::new(),
+            drafts: Drafts::default(),
             changed: HashSet::new(),
             outdated: Vec::new(),
             next_sweep: None,
@@ -115,7 +101,7 @@ impl<'a> Reader<'a> {
 
         let now = Instant::now();
         self.route(state, now).await?;
-        self.drafts.retain(|id, _| state.unsent.contains_key(id));
+        self.drafts.retain_unsent(state);
         self.report_oldest_event(state);
         Ok(now)
     }
@@ -139,27 +125,6 @@ impl<'a> Reader<'a> {
     pub(super) fn outdated(&self, ids: &[Uuid]) -> Vec<Outdated> {
         let ids: HashSet<&Uuid> = ids.iter().collect();
         self.outdated.iter().filter(|row| ids.contains(&row.latest.key.1)).cloned().collect()
-    }
-
-    pub(super) fn draft(&self, id: Uuid) -> Result<&Draft, Error> {
-        self.drafts.get(&id).ok_or_else(|| Error::internal("an unsent request has no draft"))
-    }
-
-    /// Reads the drafts' events again if anything in their logs was erased meanwhile.
-    pub(super) async fn drafts_without_erased_data(
-        &mut self,
-        ids: &[Uuid],
-    ) -> Result<Vec<&Draft>, Error> {
-        let sources = self.drafts.values_mut().map(|draft| &mut draft.source).collect();
-        let events = reread_erased(&self.worker.store, sources).await?;
-        for (draft, logged) in self.drafts.values_mut().zip(events) {
-            let Some(logged) = logged else { continue };
-            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-            draft.text = self.worker.texts(&[(event, &logged)]).await?.remove(0);
-        }
-
-        self.limit_parameters();
-        ids.iter().map(|id| self.draft(*id)).collect()
     }
 
     /// Reads the logs until they end, the digest is full, or the time is up. They take turns, so
@@ -279,38 +244,30 @@ impl<'a> Reader<'a> {
             }
         }
 
-        let texts = worker.texts(&selection.events).await?;
-        for ((event, logged), text) in selection.events.into_iter().zip(texts) {
+        let policy = worker.policy.get();
+        for (event, logged) in selection.events {
             let approval = &event.approval;
             let operation = &approval.request.operation;
             let id = approval.id();
             let earlier = state.unsent.get(&id).map(|unsent| &unsent.trigger);
             let Some(&trigger) = selection.triggers.get(&id).or(earlier) else { continue };
 
+            let is_pending = approval.state() == approval::State::Pending;
             let unsent = Unsent {
                 namespace: namespace.clone(),
-                is_pending: text.is_pending(),
-                is_severe: text.is_severe,
+                is_pending,
+                is_severe: is_pending && policy.severity(&approval.request) == Severity::High,
                 trigger,
                 requested_by: operation.requested_by.clone(),
                 on_behalf_of: operation.on_behalf_of.clone(),
                 route: None,
             };
             state.add_unsent(id, unsent, Instant::now());
-
-            let stage = Stage::of(&approval.status);
-            let draft = Draft {
-                text,
-                source: Source::new(namespace, logged, erasures),
-                shown: Shown { key: approval.key(), revision: logged.revision, stage },
-                since: self.drafts.get(&id).map_or(event.time, |earlier| earlier.since),
-            };
-            self.drafts.insert(id, draft);
+            self.drafts.insert(event, logged, Source::new(namespace, logged, erasures));
         }
 
-        self.drafts.retain(|id, _| state.unsent.contains_key(id));
-        self.limit_parameters();
-        Ok(())
+        self.drafts.retain_unsent(state);
+        self.drafts.limit_memory(worker).await
     }
 
     /// Selects an event if people must read about it, and drops what the event makes pointless.
@@ -358,19 +315,6 @@ impl<'a> Reader<'a> {
         if is_wanted || changes_text && is_unsent {
             selection.events.retain(|(earlier, _)| earlier.approval.id() != id);
             selection.events.push((event, logged));
-        }
-    }
-
-    /// Beyond the size limit, the largest requests are posted without being compared. Sending early
-    /// instead would let a few large requests skip the message interval.
-    fn limit_parameters(&mut self) {
-        let mut bytes: usize = self.drafts.values().map(|draft| draft.text.parameter_bytes()).sum();
-        while bytes > MAX_PARAMETER_BYTES
-            && let Some(largest) =
-                self.drafts.values_mut().max_by_key(|draft| draft.text.parameter_bytes())
-        {
-            bytes -= largest.text.parameter_bytes();
-            largest.text.forget_parameters();
         }
     }
 
@@ -435,7 +379,7 @@ impl<'a> Reader<'a> {
         if ids.is_empty() {
             return Ok(());
         }
-        let drafts = ids.iter().filter_map(|id| self.drafts.get(id));
+        let drafts = ids.iter().filter_map(|id| self.drafts.get(*id).ok());
         let keys: Vec<ApprovalKey> = drafts.map(|draft| draft.shown.key.clone()).collect();
         let posts = self.worker.store.posts(self.lease, &keys).await?;
 
@@ -452,8 +396,8 @@ impl<'a> Reader<'a> {
     }
 
     fn report_oldest_event(&self, state: &State) {
-        let requests = self.drafts.values().map(|draft| draft.since);
-        let oldest = requests.chain(state.stops.oldest_event_time()).min();
+        let times = [self.drafts.oldest_event_time(), state.stops.oldest_event_time()];
+        let oldest = times.into_iter().flatten().min();
         self.worker.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
     }
 }

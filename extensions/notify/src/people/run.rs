@@ -134,16 +134,17 @@ impl Run<'_> {
             }
             Step::Post { id, route, follow_ups } => {
                 let follow_ups = self.reader.outdated(follow_ups);
-                let draft = self.reader.draft(*id)?;
+                let draft = self.reader.drafts.get(*id)?;
                 sender
                     .post_separately(draft, route, follow_ups, &mut self.state.recipients, backoff)
                     .await
             }
             Step::Digest { ids, follow_ups } => {
                 let follow_ups = self.reader.outdated(follow_ups);
-                let drafts = self.reader.drafts_without_erased_data(ids).await?;
-                let attempt =
-                    sender.post_digest(&drafts, follow_ups, &mut self.sequence_id, backoff).await;
+                let (texts, shown) = self.reader.drafts.texts(&sender.worker, ids).await?;
+                let attempt = sender
+                    .post_digest(texts, &shown, follow_ups, &mut self.sequence_id, backoff)
+                    .await;
                 if attempt.is_ok() {
                     self.sequence_id = None;
                 }
