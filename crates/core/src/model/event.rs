@@ -284,8 +284,9 @@ mod tests {
 
     #[test]
     fn the_schema_knows_each_kind() {
-        let schema = include_str!("../../../../migrations/V12__cached_checks.sql");
-        let known = schema.split("CREATE FUNCTION ").find(|code| code.starts_with("check_event()"));
+        let schema = include_str!("../../../../migrations/V14__guards.sql");
+        let known =
+            schema.split("CREATE FUNCTION ").find(|code| code.starts_with("check_events()"));
         for kind in EventKind::ALL {
             assert!(known.unwrap().contains(&format!("'{}'", kind.as_str())), "{kind:?}");
             assert_eq!(serde_json::json!(kind), kind.as_str());

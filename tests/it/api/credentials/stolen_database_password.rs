@@ -28,7 +28,7 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
     "CREATE FUNCTION approval_authority.another() RETURNS integer LANGUAGE sql AS 'SELECT 1'",
     "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz LANGUAGE sql AS 'SELECT clock_timestamp()'",
     "ALTER TABLE approval_authority.approvals DROP CONSTRAINT approvals_workspace_id_check",
-    "DROP TRIGGER approvals_rules ON approval_authority.approvals",
+    "DROP TRIGGER approvals_changes ON approval_authority.approvals",
     "ALTER TABLE approval_authority.events DISABLE TRIGGER ALL",
     "ALTER FUNCTION approval_authority.prune_log SECURITY INVOKER",
     "CREATE TRIGGER another BEFORE INSERT ON approval_authority.events

@@ -132,6 +132,9 @@ async fn the_schema_refuses_impossible_states() {
     let Fixture { database, backend, .. } = Fixture::new().await;
     let held = backend.require("w1", "delete_workspace").await;
     let client = database.connect().await;
+    // It would refuse some of these changes first.
+    let disable = "ALTER TABLE approval_authority.approvals DISABLE TRIGGER approvals_changes";
+    client.batch_execute(disable).await.unwrap();
 
     for (set, constraint) in [
         ("state = 'CONSUMED'", "approvals_consume_time_check"),
@@ -146,7 +149,7 @@ async fn the_schema_refuses_impossible_states() {
             format!("UPDATE approval_authority.approvals SET {set} WHERE id = $1::text::uuid");
         let refused = client.execute(&update, &[&id(&held)]).await.expect_err(set);
         let refused = refused.as_db_error().and_then(|db| db.constraint()).map(str::to_owned);
-        // Where several are broken, `check_approval` names the first.
+        // Where several are broken, `check_approvals` names the first.
         assert_eq!(refused.as_deref(), Some(constraint), "{set}");
     }
 
