@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use crate::{approvals, batch, evidence::leaves, log};
 
-fn statements() -> [&'static str; 15] {
+fn statements() -> [&'static str; 17] {
     [
         &approvals::READ,
         &approvals::columns::INSERT,
@@ -15,6 +15,8 @@ fn statements() -> [&'static str; 15] {
         &batch::lookup::LOOKUP,
         &batch::lookup::LOCKING_LOOKUP,
         &batch::related::LOCK,
+        &batch::writes::APPEND_AND_INSERT,
+        &batch::writes::APPEND_AND_UPDATE,
         &leaves::APPROVALS,
         &leaves::EVENTS,
         &leaves::PLAIN_EVENTS,

@@ -16,7 +16,8 @@ use tokio_postgres::{
 };
 
 use crate::client::{
-    rows::{Array, column, milliseconds, unnest_list},
+    arity::{Arity, ColumnValues},
+    rows::{Array, column, milliseconds},
     write::Write,
 };
 
@@ -248,7 +249,7 @@ fn array<'a, A, T: ToSql + Send + Sync + 'a>(
     approvals: &[&'a A],
     value: fn(&'a A) -> T,
 ) -> Array<'a> {
-    Box::new(column(approvals, |approval| value(approval)))
+    Box::new(ColumnValues(column(approvals, |approval| value(approval))))
 }
 
 /// Null if there are none.
@@ -373,23 +374,30 @@ macro_rules! erased {
 pub(crate) use erased;
 pub(crate) use text_bytes;
 
-pub(crate) static INSERT: LazyLock<String> = LazyLock::new(|| {
-    let columns = names("", inserted());
-    let arrays = unnest_list(1, inserted().map(|column| column.sql_type));
-    format!(
-        "\
-INSERT /* insert_approvals() */ INTO approval_authority.approvals ({columns})
-SELECT {arrays}"
-    )
-});
+pub(crate) static INSERT: LazyLock<String> =
+    LazyLock::new(|| format!("INSERT /* insert_approvals() */ {}", insert_target(Arity::Many, 1)));
 
-/// Fails unless every approval still has the version that was read. Plain SQL cannot raise an
+pub(crate) static UPDATE: LazyLock<String> =
+    LazyLock::new(|| format!("WITH /* update_approvals() */ {}", checked_update(Arity::Many, 1)));
+
+/// What follows `INSERT` in a statement that inserts approvals. `first` is the number of its first
+/// parameter.
+pub(crate) fn insert_target(arity: Arity, first: usize) -> String {
+    let columns = names("", inserted());
+    let values = arity.select_list(first, inserted().map(|column| column.sql_type));
+    format!("INTO approval_authority.approvals ({columns})\nSELECT {values}")
+}
+
+/// What follows `WITH` in a statement that updates approvals. `first` is the number of its first
+/// parameter.
+///
+/// It fails unless every approval still has the version that was read. Plain SQL cannot raise an
 /// error, so it casts the message to an integer.
 ///
 /// `= ANY (ARRAY[…])` means `=`, but the planner cannot swap its two sides. That makes PostgreSQL
 /// look up each approval by its primary key, even if the table was small enough to scan when the
 /// plan was made.
-pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
+pub(crate) fn checked_update(arity: Arity, first: usize) -> String {
     let columns = names("", updated());
     let values = updated()
         .map(|Column { name, is_in_partial, .. }| {
@@ -401,21 +409,23 @@ pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
         })
         .collect::<Vec<_>>()
         .join(", ");
-    let arrays = unnest_list(4, updated().map(|column| column.sql_type));
+    let sql_types = updated().map(|column| column.sql_type);
+    let rows = arity.select_list(first, ["text", "uuid", "integer"].into_iter().chain(sql_types));
+    let count = arity.count(first + 1, "uuid");
     format!(
         "\
-WITH /* update_approvals() */ updated AS (
+updated AS (
     UPDATE approval_authority.approvals AS a SET ({columns}) = ROW ({values})
-    FROM (SELECT unnest($1::text[]), unnest($2::uuid[]), unnest($3::integer[]), {arrays})
+    FROM (SELECT {rows})
         AS n (namespace, id, version_read, {columns})
     WHERE a.namespace = ANY (ARRAY[n.namespace]) AND a.id = n.id AND a.version = n.version_read
     RETURNING a.id
 )
-SELECT CASE WHEN count(*) = cardinality($2::uuid[]) THEN '0'
+SELECT CASE WHEN count(*) = {count} THEN '0'
     ELSE 'version conflict: an approval has changed since it was read'
 END::integer FROM updated"
     )
-});
+}
 
 /// Binds `INSERT`, unless there is nothing to insert.
 pub(crate) fn insert<'a>(
@@ -448,7 +458,7 @@ pub(crate) fn update<'a>(
     let mut arrays = vec![
         array(&approvals, |approval| approval.request.namespace.as_str()),
         array(&approvals, |approval| approval.request.id),
-        Box::new(column(changed, |(version_read, _)| version_read.cast_signed())),
+        Box::new(ColumnValues(column(changed, |(version_read, _)| version_read.cast_signed()))),
     ];
     arrays.extend(COLUMNS.iter().filter_map(|column| match column.values {
         Values::Request(_) => None,

@@ -54,7 +54,7 @@ LEFT JOIN LATERAL (
 ORDER BY q.ordinal";
 
 /// Ends the blocks of operations that have consumed an approval.
-/// [`UPDATE`](crate::approvals::columns::UPDATE) explains the `ANY`.
+/// [`crate::approvals::columns::checked_update`] explains the `ANY`.
 pub(super) const END_BLOCKS: &str = "\
 DELETE /* end_budget_blocks() */ FROM approval_authority.budget_blocks AS b
 USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)

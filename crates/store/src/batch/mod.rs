@@ -19,13 +19,11 @@ pub use self::{
     reads::{BatchReads, Subjects},
 };
 use crate::{
-    Lease, Store, StoreError,
-    approvals::{self, columns, due, lifted_denials},
-    client::{transaction::Transaction, write::Write},
+    Lease, Store, StoreError, approvals,
+    client::transaction::Transaction,
     log::{
         self,
         append::{Committed, NewEvents},
-        columns::APPEND,
     },
     workspaces,
 };
@@ -42,6 +40,7 @@ mod reads;
 pub(super) mod related;
 mod review;
 pub(super) mod series;
+pub(super) mod writes;
 
 /// How long a shared batch, which can have jobs of several namespaces, waits in total for the locks
 /// of its logs. Another server's batch takes a few milliseconds.
@@ -227,7 +226,7 @@ impl Store {
             let preparations: Vec<_> = [log::LOCK, log::TRY_LOCK]
                 .into_iter()
                 .chain(reads::statements())
-                .chain(write_statements())
+                .chain(writes::statements())
                 .map(|text| tx.prepare_cached(text))
                 .collect();
             tx.with_timeout(try_join_all(preparations)).await?;
@@ -273,52 +272,9 @@ pub async fn write_and_commit(
 ) -> Result<Committed, StoreError> {
     let BatchTransaction(tx) = tx;
     let rows = approvals::rows_after(events.entries)?;
-    let writes = prepare_writes(&tx, events, &rows, changes, rescheduled).await?;
+    let writes = writes::prepare_writes(&tx, events, &rows, changes, rescheduled).await?;
     tx.commit_with(&writes).await?;
     Ok(Committed { batch_id: events.batch_id })
-}
-
-/// The writes for a batch's changes, in the order in which they must run. `rows` has the approvals
-/// as `events` leave them.
-pub(crate) async fn prepare_writes<'a>(
-    tx: &Transaction,
-    events: &'a NewEvents<'_>,
-    rows: &'a approvals::Rows<'_>,
-    changes: &'a Changes,
-    rescheduled: &'a [ApprovalKey],
-) -> Result<Vec<Write<'a>>, StoreError> {
-    let [append, update, insert, reschedule, end_blocks, start_blocks, write_series, lift] =
-        prepare(tx, write_statements()).await?;
-    // The events come first, because a trigger checks each updated approval against its event.
-    // Updates precede inserts, because a requester can have only one open approval for an
-    // operation: an expired approval must be closed before its successor is inserted.
-    let writes = [
-        events.append(tx, &append),
-        columns::update(&update, &rows.changed),
-        columns::insert(&insert, &rows.new),
-        columns::update(&update, &rows.changed_after_insert),
-        due::reschedule(&reschedule, rescheduled),
-        // A budget block keeps budgets from allowing an operation for a while after it was denied,
-        // revoked or cancelled.
-        budgets::end_blocks(&end_blocks, &changes.ended_blocks),
-        budgets::start_blocks(&start_blocks, &changes.started_blocks),
-        series::write(&write_series, changes),
-        lifted_denials::insert(&lift, &changes.lifted_denials),
-    ];
-    Ok(writes.into_iter().flatten().collect())
-}
-
-fn write_statements() -> [&'static str; 8] {
-    [
-        &APPEND,
-        &columns::UPDATE,
-        &columns::INSERT,
-        due::RESCHEDULE,
-        budgets::END_BLOCKS,
-        budgets::START_BLOCKS,
-        series::WRITE,
-        lifted_denials::INSERT,
-    ]
 }
 
 async fn prepare<const N: usize>(

@@ -53,7 +53,7 @@ LEFT JOIN LATERAL (
 ) AS f ON true";
 
 /// Records last runs and first requests. An entry without a time is deleted. No entry occurs twice,
-/// so the parts do not conflict. [`UPDATE`](crate::approvals::columns::UPDATE) explains the `ANY`.
+/// so the parts do not conflict. [`crate::approvals::columns::checked_update`] explains the `ANY`.
 pub(super) const WRITE: &str = "\
 WITH /* write_series() */ runs AS (
     INSERT INTO approval_authority.series (namespace, series_hash, last_run, run_time)

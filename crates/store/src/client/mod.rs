@@ -1,5 +1,6 @@
 //! The PostgreSQL client: connections, TLS, poolers, transactions and rows.
 
+pub(super) mod arity;
 pub(super) mod connection;
 mod credentials;
 pub(crate) mod generation;

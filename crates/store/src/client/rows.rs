@@ -11,6 +11,7 @@ use tokio_postgres::{
 };
 use uuid::Uuid;
 
+use super::arity::ColumnValues;
 use crate::StoreError;
 
 /// Converts a number for a `LIMIT` clause.
@@ -119,21 +120,11 @@ pub(crate) fn array<'a, R, T: ToSql + Send + Sync + 'a>(
     rows: &'a [R],
     value: impl Fn(&'a R) -> T,
 ) -> Array<'a> {
-    Box::new(column(rows, value))
+    Box::new(ColumnValues(column(rows, value)))
 }
 
 pub(crate) fn parameters<'a>(arrays: &'a [Array<'_>]) -> Vec<&'a (dyn ToSql + Sync)> {
     column(arrays, |array| &**array as _)
-}
-
-/// A list such as `unnest($4::text[]), unnest($5::integer[])`, if `first` is 4.
-///
-/// This is for a select list. In `FROM`, PostgreSQL would first copy each array into a tuple store,
-/// which takes three times as long.
-pub(crate) fn unnest_list<'a>(first: usize, sql_types: impl Iterator<Item = &'a str>) -> String {
-    let each =
-        sql_types.zip(first..).map(|(sql_type, number)| format!("unnest(${number}::{sql_type}[])"));
-    Vec::from_iter(each).join(", ")
 }
 
 pub(crate) fn milliseconds(duration: SignedDuration) -> i64 {

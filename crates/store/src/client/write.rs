@@ -18,6 +18,12 @@ impl<'a> Write<'a> {
         Self { statement: statement.clone(), parameters }
     }
 
+    /// Both writes as one `statement`, which takes the parameters of `self` and then of `next`.
+    pub(crate) fn merge(mut self, next: Self, statement: &Statement) -> Self {
+        self.parameters.extend(next.parameters);
+        Self::new(statement, self.parameters)
+    }
+
     async fn execute(&self, connection: &Connection) -> Result<u64, Error> {
         connection.execute(&self.statement, &rows::parameters(&self.parameters)).await
     }

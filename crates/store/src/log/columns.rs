@@ -9,7 +9,10 @@ use approval_evidence::{leaf::PlainLeaf, seal::Seal};
 use tokio_postgres::types::{Json, ToSql};
 
 use self::Group::{Approval, Common, NonApproval, Position, Proof};
-use crate::client::rows::{Array, array, column, sparse_column, unnest_list};
+use crate::client::{
+    arity::{Arity, ColumnValues},
+    rows::{Array, array, column, sparse_column},
+};
 
 /// Turns a function of one event into a function that builds the column for all events.
 macro_rules! each {
@@ -83,6 +86,9 @@ static COLUMNS: &[Column] = &[
     NonApproval.column("is_merged_stop", "boolean", each!(|e| e.plain.is_merged_stop)),
 ];
 
+/// The number of parameters of [`append_target`].
+pub(crate) const COLUMN_COUNT: usize = COLUMNS.len();
+
 struct Column {
     name: &'static str,
     sql_type: &'static str,
@@ -135,18 +141,18 @@ fn sparse<'a, T: ToSql + Send + Sync + 'a>(
     rows: &'a [NewRow<'a>],
     value: fn(&'a NewRow<'a>) -> Option<T>,
 ) -> Array<'a> {
-    Box::new(sparse_column(rows, value))
+    Box::new(ColumnValues(sparse_column(rows, value)))
 }
 
-pub(crate) static APPEND: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static APPEND: LazyLock<String> =
+    LazyLock::new(|| format!("INSERT /* append_events() */ {}", append_target(Arity::Many)));
+
+/// What follows `INSERT` in a statement that appends events. Its parameters begin at `$1`.
+pub(crate) fn append_target(arity: Arity) -> String {
     let names = column(COLUMNS, |column| column.name).join(", ");
-    let arrays = unnest_list(1, COLUMNS.iter().map(|column| column.sql_type));
-    format!(
-        "\
-INSERT /* append_events() */ INTO approval_authority.events ({names})
-SELECT {arrays}"
-    )
-});
+    let values = arity.select_list(1, COLUMNS.iter().map(|column| column.sql_type));
+    format!("INTO approval_authority.events ({names})\nSELECT {values}")
+}
 
 /// The parameters of [`APPEND`].
 pub(super) fn arrays<'a>(rows: &'a [NewRow<'a>]) -> Vec<Array<'a>> {

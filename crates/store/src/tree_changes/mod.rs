@@ -313,7 +313,7 @@ impl TreeTransaction<'_> {
         let tx = &self.log.tx;
         let events = self.log.next_events(&changes.entries)?;
         let rows = approvals::rows_after(events.entries)?;
-        let writes = batch::prepare_writes(tx, &events, &rows, changes, &[]).await?;
+        let writes = batch::writes::prepare_writes(tx, &events, &rows, changes, &[]).await?;
         tx.pipelined(write::execute_all(tx, &writes)).await?;
         self.log.head += changes.entries.len() as i64;
         Ok(())

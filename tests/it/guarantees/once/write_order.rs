@@ -16,7 +16,9 @@ use crate::{
 };
 
 /// The labels of the statements with which a batch writes.
-const WRITES: [&str; 8] = [
+const WRITES: [&str; 10] = [
+    "append_and_insert",
+    "append_and_update",
     "append_events",
     "update_approvals",
     "insert_approvals",
@@ -60,6 +62,14 @@ async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Serv
     service.decide(id, Decision::Approve).await.unwrap();
     before_batch(service);
     service.require(refund).await.unwrap();
+
+    // One batch closes an expired request and records its successor. With two events, it writes
+    // each table separately.
+    before_batch(service);
+    service.pending().await;
+    service.database.set_clock_offset("400 days").await;
+    before_batch(service);
+    service.pending().await;
 }
 
 /// Asserts that every kind of write ran, and only while its transaction held the lock.

@@ -24,7 +24,7 @@ async fn pg_stat_statements_keeps_the_labels() {
         WHERE userid <> current_user::regrole AND query ~ 'SELECT|INSERT|UPDATE|DELETE'";
     let rows = client.query(of_server, &[]).await.unwrap();
     let statements: Vec<&str> = rows.iter().map(|row| row.get(0)).collect();
-    assert!(statements.iter().any(|statement| label(statement) == Some("append_events")));
+    assert!(statements.iter().any(|statement| label(statement) == Some("append_and_insert")));
     for statement in statements {
         assert!(label(statement).is_some(), "no label: {statement}");
         assert!(!statement.starts_with("/*"), "PostgreSQL 18 drops this label: {statement}");

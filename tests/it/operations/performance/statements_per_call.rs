@@ -124,7 +124,7 @@ async fn statements_per_call_do_not_regress() {
 
     let held = backend.require_pending_id("w1", "delete_workspace").await;
     let inputs = ["look_up_and_lock", "request_counts", HEADS_AND_TIME];
-    let new = ["append_events", "insert_approvals", COMMIT];
+    let new = ["append_and_insert", COMMIT];
     let created = [&[BEGIN, LOCK_LOGS][..], &inputs, &new].concat();
     assert_eq!(statements.since().await, created, "nobody has asked before");
 
@@ -133,7 +133,7 @@ async fn statements_per_call_do_not_regress() {
 
     alice.approve(&held).await;
     let locks = [BEGIN, LOCK_LOGS, LOCK_APPROVALS];
-    let changed = ["append_events", "update_approvals", COMMIT];
+    let changed = ["append_and_update", COMMIT];
     let decided = [&locks[..], &[HEADS_AND_TIME], &changed].concat();
     assert_eq!(statements.since().await, decided, "who may decide everything needs no lookup");
 
