@@ -82,7 +82,8 @@ impl<'a> Search<'a> {
     }
 
     fn visit_fields(&mut self, fields: &'a [Field<'a>], name: &'a str) {
-        let labels = json::labels(if self.is_at_declared_field() { "" } else { name }, fields);
+        let strings = fields.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)));
+        let labels = pairs::labels(if self.is_at_declared_field() { "" } else { name }, strings);
         let mut selects_secret = None;
         for (name, value) in fields {
             self.path.push(Step::Field(name));

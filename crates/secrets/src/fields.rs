@@ -190,7 +190,8 @@ impl<'a> Search<'a> {
     }
 
     fn visit_fields(&mut self, fields: &'a [Field<'a>], name: &'a str, outer: Option<Secrecy<'a>>) {
-        let labels = json::labels(name, fields);
+        let strings = fields.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)));
+        let labels = pairs::labels(name, strings);
         for (name, value) in fields {
             let inherited = outer.filter(|outer| fields.len() == 1 && wraps(*outer, name, value));
             let secrecy = match inherited {

@@ -5,8 +5,6 @@ use std::{borrow::Cow, ops::Range};
 
 use memchr::memchr2;
 
-use crate::pairs;
-
 pub(crate) type Field<'a> = (Cow<'a, str>, Json<'a>);
 
 pub(crate) enum Json<'a> {
@@ -41,28 +39,6 @@ impl<'a> Json<'a> {
 /// The items of a list as the words of a command.
 pub(crate) fn words<'a>(items: &'a [Json<'a>]) -> Vec<&'a str> {
     items.iter().map(|item| item.as_str().unwrap_or("")).collect()
-}
-
-/// The [labels](pairs) that an object has for its value. Without any, its own `name` is the label,
-/// as in `{"password": {"value": "hunter2", "temporary": true}}`.
-pub(crate) fn labels<'a>(name: &'a str, fields: &'a [Field<'a>]) -> Vec<&'a str> {
-    /// An object with more labels or more values is no pair. The limit keeps the work linear.
-    const MAX_FIELDS: usize = 4;
-
-    let strings = fields.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)));
-    let values = strings.clone().filter(|(name, _)| pairs::is_value_name(name)).count();
-    if !(1..=MAX_FIELDS).contains(&values) {
-        return Vec::new();
-    }
-    // `type` counts only if there is no other label.
-    let has_label = strings.clone().any(|(field, _)| pairs::is_label_name(field));
-    let labels =
-        strings.filter(|(field, _)| pairs::is_label_name(field) || !has_label && *field == "type");
-    match labels.map(|(_, label)| label).collect::<Vec<_>>() {
-        labels if labels.len() > MAX_FIELDS => Vec::new(),
-        labels if labels.is_empty() => vec![name],
-        labels => labels,
-    }
 }
 
 struct Parser<'a> {

@@ -15,6 +15,31 @@ pub(crate) fn is_label_name(field: &str) -> bool {
     ends_with_any(field, &["name", "key", "field", "path"])
 }
 
+/// The labels that an object has for its value, given the names and the contents of its `strings`.
+/// Without any, its own `name` is the label, as in
+/// `{"password": {"value": "hunter2", "temporary": true}}`.
+pub(crate) fn labels<'a>(
+    name: &'a str,
+    strings: impl Iterator<Item = (&'a str, &'a str)> + Clone,
+) -> Vec<&'a str> {
+    /// An object with more labels or more values is no pair. The limit keeps the work linear.
+    const MAX_FIELDS: usize = 4;
+
+    let values = strings.clone().filter(|(name, _)| is_value_name(name)).count();
+    if !(1..=MAX_FIELDS).contains(&values) {
+        return Vec::new();
+    }
+    // `type` counts only if there is no other label.
+    let has_label = strings.clone().any(|(field, _)| is_label_name(field));
+    let labels =
+        strings.filter(|(field, _)| is_label_name(field) || !has_label && *field == "type");
+    match labels.map(|(_, label)| label).collect::<Vec<_>>() {
+        labels if labels.len() > MAX_FIELDS => Vec::new(),
+        labels if labels.is_empty() => vec![name],
+        labels => labels,
+    }
+}
+
 /// Whether a character can stand between two fields of one object, even in a diff.
 pub(crate) fn is_field_gap(character: char) -> bool {
     character.is_whitespace() || "\"',&+\\\x1b".contains(character)
