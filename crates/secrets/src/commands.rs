@@ -3,13 +3,16 @@
 //! More names count here than in a text, such as `--token`. A secret can have any characters, so
 //! the caller must decide whether hiding it could conceal something that runs.
 
-use std::{cell::LazyCell, collections::BTreeSet, ops::Range};
+use std::{cell::LazyCell, ops::Range};
 
-use memchr::{memchr, memchr2, memchr2_iter, memrchr2};
+use memchr::{memchr2, memchr2_iter, memrchr2};
 
 use crate::{
     authorization,
-    names::{Place, is_any, is_name_char, is_secret, is_switch_name, letters, name_before},
+    characters::Characters,
+    names::{
+        Place, is_any, is_name_char, is_secret, is_switch_name, leading_name, letters, name_before,
+    },
     pairs::may_be_secret_label,
     readable::{is_readable, is_switch},
     shapes,
@@ -64,13 +67,14 @@ pub fn in_urls_and_headers(text: &str) -> Vec<Secret<'_>> {
 /// The values in `NAME=value`, `--name=value`, `--option=NAME=value`, `a=1,NAME=value` and the
 /// query of a URL. They can overlap.
 pub fn in_word(word: &str) -> Vec<Secret<'_>> {
-    if memchr(b'=', word.as_bytes()).is_none() {
+    let characters = Characters::of(word);
+    if !characters.has_all("=") {
         return Vec::new();
     }
 
-    let mut found = if word.contains('?') { in_query(word) } else { Vec::new() };
+    let mut found = if characters.has_all("?") { in_query(word) } else { Vec::new() };
     found.extend(named_value(word, 0..word.len()));
-    if word.contains(',') && !word.contains(char::is_whitespace) {
+    if characters.has_all(",") && !word.contains(char::is_whitespace) {
         let mut start = 0;
         for item in word.split(',') {
             // A host could follow an `@`.
@@ -82,17 +86,17 @@ pub fn in_word(word: &str) -> Vec<Secret<'_>> {
 }
 
 fn named_value(word: &str, item: Range<usize>) -> Option<Secret<'_>> {
-    let text = &word[item.clone()];
-    let mut start = item.start;
-    for name in text.split('=').take(if text.starts_with('-') { 2 } else { 1 }) {
-        start += name.len() + 1;
+    let mut rest = &word[item.clone()];
+    for _ in 0..if rest.starts_with('-') { 2 } else { 1 } {
+        let name = leading_name(rest);
+        rest = rest[name.len()..].strip_prefix('=')?;
         // `git -c alias.token=…` defines a command.
-        if !name.chars().all(is_name_char) || name.starts_with("alias.") {
+        if name.starts_with("alias.") {
             return None;
         }
         if is_secret(Place::Command, name) {
-            let value = word.get(start..item.end)?;
-            return (!is_readable(name, value)).then_some(Secret::named(name, start..item.end));
+            let value = item.end - rest.len()..item.end;
+            return (!is_readable(name, rest)).then_some(Secret::named(name, value));
         }
     }
     None
@@ -227,7 +231,20 @@ fn header_value(header: &str) -> Option<Range<usize>> {
 /// The passwords in options such as `curl -u user:X`, if the first word is such a client.
 pub fn in_client<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
     let [program, subcommand, ..] = *words else { return Vec::new() };
-    passwords(words, |previous, word| client_password(program, subcommand, previous, word))
+    let Some((options, form)) = password_options(program) else { return Vec::new() };
+    if form == Form::AfterLogin && subcommand != "login" {
+        return Vec::new();
+    }
+
+    passwords(words, |previous, word| {
+        let is_attached =
+            program == "curl" && (word.starts_with("-u") || word.starts_with("--user="));
+        if !is_attached && !options.contains(&previous) {
+            return None;
+        }
+        let password = if form == Form::WithUser { word.split_once(':')?.1 } else { word };
+        (!password.starts_with(['-', '/'])).then_some(password)
+    })
 }
 
 /// Like [`in_client`], for `mysql -pX`. The first word must surely be the program: behind a
@@ -254,39 +271,40 @@ fn passwords<'a>(
     found.collect()
 }
 
-fn client_password<'a>(
-    program: &str,
-    subcommand: &str,
-    previous: &str,
-    word: &'a str,
-) -> Option<&'a str> {
-    let password = match (program, previous) {
-        ("curl", "-u" | "-su" | "-U" | "--user" | "--proxy-user")
-        | ("http" | "https" | "xh", "-a" | "--auth") => word.split_once(':')?.1,
-        ("curl", _) if word.starts_with("-u") || word.starts_with("--user=") => {
-            word.split_once(':')?.1
-        }
-        ("redis-cli" | "valkey-cli", "-a" | "--pass")
-        | ("mongo" | "mongosh" | "mongorestore" | "twine", "-p")
-        | ("sqlcmd", "-P") => word,
-        ("docker" | "podman" | "az" | "oc" | "cf", "-p") if subcommand == "login" => word,
+/// How a client takes a password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Alone,
+    /// `user:password`
+    WithUser,
+    /// Alone, but only in the subcommand `login`.
+    AfterLogin,
+}
+
+fn password_options(program: &str) -> Option<(&'static [&'static str], Form)> {
+    Some(match program {
+        "curl" => (&["-u", "-su", "-U", "--user", "--proxy-user"], Form::WithUser),
+        "http" | "https" | "xh" => (&["-a", "--auth"], Form::WithUser),
+        "redis-cli" | "valkey-cli" => (&["-a", "--pass"], Form::Alone),
+        "mongo" | "mongosh" | "mongorestore" | "twine" => (&["-p"], Form::Alone),
+        "sqlcmd" => (&["-P"], Form::Alone),
+        "docker" | "podman" | "az" | "oc" | "cf" => (&["-p"], Form::AfterLogin),
         _ => return None,
-    };
-    (!password.starts_with(['-', '/'])).then_some(password)
+    })
 }
 
 /// Whether a word starts like an option of [`in_client`] or [`in_mysql`]. Few commands have one.
 fn may_introduce_password(word: &str) -> bool {
-    matches!(word, "-a" | "-su" | "-P" | "-U" | "--auth" | "--pass" | "--proxy-user")
-        || ["-p", "-u", "--user"].iter().any(|option| word.starts_with(option))
+    word.strip_prefix('-').is_some_and(|name| {
+        matches!(name, "a" | "su" | "P" | "U" | "-auth" | "-pass" | "-proxy-user")
+            || name.starts_with(['p', 'u'])
+            || name.starts_with("-user")
+    })
 }
 
 /// Whether a word names one of the clients of [`in_client`] and [`in_mysql`].
 fn is_client(program: &str) -> bool {
-    MYSQL_CLIENTS.contains(&program)
-        || matches!(program, "curl" | "http" | "https" | "xh" | "redis-cli" | "valkey-cli")
-        || matches!(program, "mongo" | "mongosh" | "mongorestore" | "twine" | "sqlcmd")
-        || matches!(program, "docker" | "podman" | "az" | "oc" | "cf")
+    MYSQL_CLIENTS.contains(&program) || password_options(program).is_some()
 }
 
 /// Whether a MySQL client surely reads the word after this one as an option, and not as a value.
@@ -314,7 +332,9 @@ pub(crate) fn in_list<'a>(field: &str, words: &[&'a str]) -> Vec<Argument<'a>> {
 
     found.extend(in_client(words).into_iter().chain(in_mysql(words)));
     for (index, word) in words.iter().enumerate() {
-        found.extend(in_word(word).into_iter().map(|secret| (index, secret)));
+        if Characters::of(word).has_all("=") {
+            found.extend(in_word(word).into_iter().map(|secret| (index, secret)));
+        }
     }
     // `--tls-secret=shop` and the label `secret=prod` name what a command acts on.
     found.retain(|(at, secret)| {
@@ -325,9 +345,9 @@ pub(crate) fn in_list<'a>(field: &str, words: &[&'a str]) -> Vec<Argument<'a>> {
     found
 }
 
-/// The indexes of the words that a context must not have. Unlike [`in_list`], this also finds a
-/// client behind a wrapper such as `sudo`, because a refusal conceals nothing.
-pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<usize> {
+/// The indexes of the words that a context must not have, in ascending order. Unlike [`in_list`],
+/// this also finds a client behind a wrapper such as `sudo`, because a refusal conceals nothing.
+pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> Vec<usize> {
     let mut found = in_list(field, words);
     if is_command_name(field) {
         found.extend(in_wrapped_clients(words));
@@ -335,7 +355,7 @@ pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<us
     let found = found
         .into_iter()
         .filter(|(at, secret)| is_unmistakable(secret.name, &words[*at][secret.range.clone()]));
-    let mut found: BTreeSet<usize> = found.map(|(at, _)| at).collect();
+    let mut found: Vec<usize> = found.map(|(at, _)| at).collect();
 
     // Hiding leaves out a value that could be a path or a database, but a refusal need not.
     let prompts =
@@ -349,9 +369,10 @@ pub(crate) fn unmistakable_arguments(field: &str, words: &[&str]) -> BTreeSet<us
             && is_unmistakable(option, value)
             && !(option == "--password" && *prompts)
         {
-            found.insert(index + 1);
+            found.push(index + 1);
         }
     }
+    found.sort_unstable();
     found
 }
 
@@ -431,7 +452,7 @@ fn may_mark_secret(text: &str, at: usize, searched: &mut usize) -> bool {
         return false;
     }
 
-    let option = &rest[..shapes::length_of(rest, |byte| is_name_char(byte.into()))];
+    let option = leading_name(rest);
     let follows_client = may_introduce_password(option) && {
         let unread = &before[std::mem::replace(searched, at)..];
         let line = &unread[memrchr2(b'\n', b';', unread.as_bytes()).unwrap_or(0)..];

@@ -5,7 +5,9 @@ use std::fmt::Write;
 use memchr::memchr;
 
 use crate::{
-    authorization, commands,
+    authorization,
+    characters::Characters,
+    commands,
     free_text::mask,
     json::{self, Field, Json},
     names::{Place, ends_with_any, is_any, is_secret},
@@ -69,7 +71,8 @@ impl<'a> Search<'a> {
                 for (index, item) in items.iter().enumerate() {
                     self.path.push(Step::Item(index));
                     if let Some(text) = item.as_str() {
-                        let argument = arguments.contains(&index).then_some(Kind::Named);
+                        let argument =
+                            arguments.binary_search(&index).is_ok().then_some(Kind::Named);
                         self.report(kind_of(name, text).or(argument));
                     } else {
                         self.visit(item, name);
@@ -92,7 +95,7 @@ impl<'a> Search<'a> {
                 continue;
             }
 
-            self.report(first_kind(name));
+            self.report(first_kind(name, Characters::of(name)));
             if let Some(text) = value.as_str() {
                 let is_named = is_secret(Place::Body, name)
                     && is_unmistakable(name, text)
@@ -145,7 +148,7 @@ impl<'a> Search<'a> {
 /// The kind of a secret within the value of a field. Its `name` only says how to read the value.
 fn kind_of(name: &str, value: &str) -> Option<Kind> {
     let is_script = memchr(b' ', value.as_bytes()).is_some() && commands::is_command_name(name);
-    first_kind(value)
+    first_kind(value, Characters::of(value))
         .or_else(|| has_credentials(name, value).then_some(Kind::Credentials))
         .or_else(|| (is_script && !commands::in_script(value).is_empty()).then_some(Kind::Named))
 }

@@ -12,6 +12,7 @@
 
 mod assignments;
 mod authorization;
+mod characters;
 pub mod commands;
 mod comments;
 mod context;

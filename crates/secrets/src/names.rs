@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::encoding::is_base64url;
+use crate::{encoding::is_base64url, shapes::length_of};
 
 /// Where a name occurs. `token` is a credential in a query, but often names the target in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,8 @@ pub fn is_secret(place: Place, name: &str) -> bool {
         && is_listed(place, name)
 }
 
+// Inlined, it would slow down the shortcut.
+#[inline(never)]
 fn is_listed(place: Place, name: &str) -> bool {
     let plain = letters(name);
     let stem = plain.trim_end_matches(|c: char| c.is_ascii_digit());
@@ -103,14 +105,15 @@ fn is_listed(place: Place, name: &str) -> bool {
         }
 }
 
-/// Every field name of every context is checked, and its last three letters rule out most of them.
+/// Every field name of every context is checked, and its last letters rule out most of them.
 fn may_have_secret_ending(name: &str) -> bool {
     let mut letters = name.bytes().rev().filter(|b| b.is_ascii_alphabetic() || !b.is_ascii());
     let mut next = || letters.next().unwrap_or_default().to_ascii_lowercase();
     let (last, middle, first) = (next(), next(), next());
     match &[first, middle, last] {
-        b"ain" | b"ase" | b"ass" | b"eat" | b"ial" | b"irm" | b"ken" | b"key" => true,
+        b"ain" | b"ase" | b"ass" | b"eat" | b"ial" | b"irm" | b"ken" => true,
         b"ord" | b"pwd" | b"ret" | b"sig" | b"swd" | b"ure" | [_, b'p', b'w'] => true,
+        b"key" => matches!(next(), b'e' | b'i' | b's' | b't' | 0x80..),
         b"ion" => next() == b't' && next() == b'a' && next() == b'm',
         ending => !ending.is_ascii(),
     }
@@ -157,6 +160,11 @@ pub(crate) fn is_any(text: &str, words: &[&str]) -> bool {
 /// Whether a character can be part of the name of a variable, an option or a setting.
 pub(crate) fn is_name_char(character: char) -> bool {
     u8::try_from(character).is_ok_and(is_base64url) || character == '.'
+}
+
+/// The name with which a text starts. It can be empty.
+pub(crate) fn leading_name(text: &str) -> &str {
+    &text[..length_of(text, |byte| is_name_char(byte.into()))]
 }
 
 /// The name that ends before `end`, perhaps in quotes. It can be empty.

@@ -2,11 +2,10 @@
 
 use std::{cell::LazyCell, fmt, ops::Range};
 
-use memchr::memchr3;
-
 use crate::{
     assignments::{self, Assignment},
     authorization,
+    characters::Characters,
     comments::without_comment_markers,
     encoding::{COLOUR, Decoded, without_colours},
     pairs, private_keys, shapes, siblings, sql,
@@ -16,6 +15,9 @@ use crate::{
 
 /// The shortest token with a well-known prefix.
 const MIN_TOKEN_BYTES: usize = 20;
+
+/// What stands between a secret and its name, its user or its keyword.
+const SEPARATORS: &str = " :=";
 
 /// What gives a secret away. It displays as a noun with its article.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,41 +89,60 @@ impl<'a> Secret<'a> {
 }
 
 /// The secrets of a text, except for JWTs. They can overlap.
-pub(crate) fn find(original: &str) -> Vec<Secret<'_>> {
-    let text = &*without_colours(original);
-    let mut found = Vec::new();
-    for line in private_keys::lines(text).into_iter().filter(|line| !is_mask(&text[line.clone()])) {
-        found.push(Secret::shaped(Kind::PrivateKey, line));
-    }
-    for token in shapes::prefixed_tokens(text).filter(|token| !is_example(&text[token.clone()])) {
-        found.push(Secret::shaped(Kind::Token, token));
-    }
-
-    if !has_separator(text) {
-        return found;
-    }
-    for password in shapes::url_passwords(text).filter(|one| !is_stand_in(&text[one.clone()])) {
-        found.push(Secret::shaped(Kind::UrlPassword, password));
-    }
-    // Each keyword of these rules has one of these letters, unlike most short values.
-    if text.bytes().any(|byte| matches!(byte.to_ascii_lowercase(), b'b' | b'f' | b'w' | b'z')) {
-        let lower = text.to_ascii_lowercase();
-        for credentials in authorization::find(text, &lower) {
-            found.push(Secret::shaped(Kind::Credentials, credentials));
-        }
-        for password in sql::passwords(text, &lower) {
-            found.push(Secret::shaped(Kind::Named, password));
-        }
-    }
-    for Assignment { name, value } in assignments::find(text) {
-        found.push(Secret::named(&original[name], value));
-    }
-    found
+pub(crate) fn find(text: &str) -> Vec<Secret<'_>> {
+    find_with(text, Characters::of(text))
 }
 
-/// Most strings of a context are single words, in which only a token or a key can be a secret.
-fn has_separator(text: &str) -> bool {
-    memchr3(b':', b'=', b' ', text.as_bytes()).is_some()
+fn find_with<'a>(original: &'a str, characters: Characters<'_>) -> Vec<Secret<'a>> {
+    let plain = if characters.has_all("[m") { without_colours(original) } else { original.into() };
+    let text = &*plain;
+
+    let mut found = Vec::new();
+    if text.len() >= MIN_TOKEN_BYTES {
+        for line in
+            private_keys::lines(text).into_iter().filter(|line| !is_mask(&text[line.clone()]))
+        {
+            found.push(Secret::shaped(Kind::PrivateKey, line));
+        }
+        for token in shapes::prefixed_tokens(text).filter(|token| !is_example(&text[token.clone()]))
+        {
+            found.push(Secret::shaped(Kind::Token, token));
+        }
+    }
+
+    // In a single word, only a token or a key can be a secret.
+    if !characters.has_any(SEPARATORS) {
+        return found;
+    }
+    let has_sign = characters.has_any(":=");
+    if has_sign && characters.has_all("://@") {
+        for password in shapes::url_passwords(text).filter(|one| !is_stand_in(&text[one.clone()])) {
+            found.push(Secret::shaped(Kind::UrlPassword, password));
+        }
+    }
+
+    let may_have_header = characters.has_all("authorization") || characters.has_all("bearer ");
+    let may_have_sql = characters.has_all("password'") || characters.has_all("identified by");
+    if may_have_header || may_have_sql {
+        let lower = text.to_ascii_lowercase();
+        if may_have_header {
+            for credentials in authorization::find(text, &lower) {
+                found.push(Secret::shaped(Kind::Credentials, credentials));
+            }
+        }
+        if may_have_sql {
+            for password in sql::passwords(text, &lower) {
+                found.push(Secret::shaped(Kind::Named, password));
+            }
+        }
+    }
+
+    if has_sign {
+        for Assignment { name, value } in assignments::find(text) {
+            found.push(Secret::named(&original[name], value));
+        }
+    }
+    found
 }
 
 /// As in `ghp_xxxxxxxxxxxxxxxx`.
@@ -130,13 +151,14 @@ fn is_example(token: &str) -> bool {
 }
 
 /// The kind of one unmistakable secret in a text.
-pub(crate) fn first_kind(text: &str) -> Option<Kind> {
+#[inline(always)]
+pub(crate) fn first_kind(text: &str, characters: Characters<'_>) -> Option<Kind> {
     // A short word is no token, and has no room for a name and its value.
-    if text.len() < MIN_TOKEN_BYTES && !has_separator(text) {
+    if text.len() < MIN_TOKEN_BYTES && !characters.has_any(SEPARATORS) {
         return None;
     }
-    let mut secrets = find(text).into_iter();
-    secrets.find(|one| !is_doubtful(one.name, &text[one.range.clone()])).map(|one| one.kind)
+    let secrets = find_with(text, characters);
+    secrets.iter().find(|one| !is_doubtful(one.name, &text[one.range.clone()])).map(|one| one.kind)
 }
 
 /// The byte ranges of the secrets and JWTs that approvers need not see, in ascending order and
