@@ -29,11 +29,16 @@ const SECRET_PARAMETERS: [&str; 6] = ["key", "mac", "response", "sig", "signatur
 static HEADERS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(HEADER));
 static BEARERS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(BEARER));
 
+pub(crate) fn is_header_name(field: &str) -> bool {
+    ends_with_any(field, &[HEADER])
+}
+
 /// The secrets in the value of a field, if its name is that of the header.
 pub(crate) fn in_field(name: &str, value: &str) -> Vec<Range<usize>> {
-    if !ends_with_any(name, &[HEADER]) {
-        return Vec::new();
-    }
+    if is_header_name(name) { in_header(value) } else { Vec::new() }
+}
+
+pub(crate) fn in_header(value: &str) -> Vec<Range<usize>> {
     in_value(value, token_at(value, 0), &mut 0)
 }
 

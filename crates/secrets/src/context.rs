@@ -1,15 +1,16 @@
 //! Finds the fields of a direct context that unmistakably hold secrets.
+//!
+//! Every gated call gets here, so this reads the JSON text once and builds no tree. Neighbours can
+//! give a secret away, so a string is checked when its list or object ends.
 
-use std::fmt::Write;
-
-use memchr::memchr;
+use std::{borrow::Cow, cell::LazyCell};
 
 use crate::{
     authorization,
     characters::Characters,
     commands,
     free_text::mask,
-    json::{self, Field, Json},
+    json::{Reader, Token},
     names::{Place, ends_with_any, is_any, is_secret},
     pairs,
     text::{Kind, first_kind},
@@ -31,12 +32,6 @@ pub struct SecretField {
     pub kind: Kind,
 }
 
-/// A step from a JSON value to one within it.
-enum Step<'a> {
-    Field(&'a str),
-    Item(usize),
-}
-
 /// The first five fields of a JSON object that hold a secret. `json` must be valid, and its depth
 /// must have been limited.
 ///
@@ -47,124 +42,280 @@ pub fn in_context(
     is_declared: impl Fn(&str) -> bool,
     exempt: &[String],
 ) -> Vec<SecretField> {
-    let root = Json::parse(json);
-    let mut search =
-        Search { is_declared: &is_declared, exempt, path: Vec::new(), found: Vec::new() };
-    search.visit(&root, "");
-    search.found
+    let mut search = Search {
+        reader: Reader::new(json),
+        fields: Vec::new(),
+        items: Vec::new(),
+        is_declared: &is_declared,
+        findings: Findings { exempt, first: Vec::new() },
+    };
+    match search.reader.value() {
+        Some(Token::Object) => search.read_object(&Path::Root),
+        Some(Token::List) => search.read_list(&Path::Root),
+        Some(Token::String(..)) | None => {}
+    }
+    search.findings.first.iter().map(Finding::describe).collect()
+}
+
+/// The place of a value, with a link to the place of its list or object.
+enum Path<'a> {
+    Root,
+    Field(&'a Path<'a>, &'a str),
+    Item(&'a Path<'a>, usize),
+}
+
+impl Path<'_> {
+    /// The name of the nearest field.
+    fn name(&self) -> &str {
+        match self {
+            Self::Root => "",
+            Self::Field(_, name) => name,
+            Self::Item(list, _) => list.name(),
+        }
+    }
+
+    fn names(&self) -> Vec<&str> {
+        match self {
+            Self::Root => Vec::new(),
+            Self::Field(object, name) => object.names().into_iter().chain([*name]).collect(),
+            Self::Item(list, _) => list.names(),
+        }
+    }
+
+    fn to_steps(&self) -> Vec<Step> {
+        let (parent, step) = match *self {
+            Self::Root => return Vec::new(),
+            Self::Field(object, name) => (object, Step::Field(name.to_owned())),
+            Self::Item(list, index) => (list, Step::Item(index)),
+        };
+        parent.to_steps().into_iter().chain([step]).collect()
+    }
+}
+
+/// A step from a JSON value to one within it.
+enum Step {
+    Field(String),
+    Item(usize),
+}
+
+/// A string in an object.
+struct Field<'a> {
+    offset: usize,
+    name: Cow<'a, str>,
+    text: Cow<'a, str>,
+}
+
+/// A string in a list.
+struct Item<'a> {
+    offset: usize,
+    index: usize,
+    text: Cow<'a, str>,
 }
 
 struct Search<'a> {
+    reader: Reader<'a>,
+    /// All open objects share this stack, so a small object needs no allocation.
+    fields: Vec<Field<'a>>,
+    /// The same for lists.
+    items: Vec<Item<'a>>,
     is_declared: &'a dyn Fn(&str) -> bool,
-    exempt: &'a [String],
-    path: Vec<Step<'a>>,
-    found: Vec<SecretField>,
+    findings: Findings<'a>,
 }
 
-impl<'a> Search<'a> {
-    /// `name` is that of the nearest field.
-    fn visit(&mut self, value: &'a Json<'a>, name: &'a str) {
-        match value {
-            Json::Object(fields) => self.visit_fields(fields, name),
-            Json::List(items) => {
-                let arguments = commands::unmistakable_arguments(name, &json::words(items));
-                for (index, item) in items.iter().enumerate() {
-                    self.path.push(Step::Item(index));
-                    if let Some(text) = item.as_str() {
-                        let argument =
-                            arguments.binary_search(&index).is_ok().then_some(Kind::Named);
-                        self.report(kind_of(name, text).or(argument));
-                    } else {
-                        self.visit(item, name);
-                    }
-                    self.path.pop();
+impl Search<'_> {
+    fn read_object(&mut self, path: &Path<'_>) {
+        let first = self.fields.len();
+        let mut selects_secret = false;
+        while let Some(name) = self.reader.name() {
+            let offset = self.reader.position;
+            let path = Path::Field(path, &name);
+            if let Some(kind) = first_kind(&name, Characters::of(&name)) {
+                self.findings.add(offset, &path, kind);
+            }
+
+            selects_secret |= names_a_secret(&name);
+            match self.reader.value() {
+                Some(Token::String(_, text)) => self.fields.push(Field { offset, name, text }),
+                Some(Token::Object) => self.read_object(&path),
+                Some(Token::List) => self.read_list(&path),
+                None => {}
+            }
+        }
+
+        if self.fields.len() > first {
+            self.check_fields(first, path, selects_secret);
+            self.fields.truncate(first);
+        }
+    }
+
+    fn read_list(&mut self, path: &Path<'_>) {
+        let first = self.items.len();
+        let mut index = 0;
+        while let Some(token) = self.reader.item(&mut index) {
+            match token {
+                Token::String(range, text) => {
+                    self.items.push(Item { offset: range.end, index, text });
                 }
+                Token::Object => self.read_object(&Path::Item(path, index)),
+                Token::List => self.read_list(&Path::Item(path, index)),
             }
-            Json::String(..) | Json::Other => {}
+        }
+
+        if self.items.len() > first {
+            self.check_items(first, path);
+            self.items.truncate(first);
         }
     }
 
-    fn visit_fields(&mut self, fields: &'a [Field<'a>], name: &'a str) {
-        let strings = fields.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)));
-        let labels = pairs::labels(if self.is_at_declared_field() { "" } else { name }, strings);
-        let mut selects_secret = None;
-        for (name, value) in fields {
-            self.path.push(Step::Field(name));
-            if self.exempt.iter().any(|path| self.is_at(path)) {
-                self.path.pop();
-                continue;
-            }
+    // Inlined, it would slow down the reading of every object.
+    #[inline(never)]
+    fn check_fields(&mut self, first: usize, object: &Path<'_>, selects_secret: bool) {
+        let fields = &self.fields[first..];
+        let is_declared = |path: &Path<'_>| matches!(path, Path::Field(Path::Root, name) if (self.is_declared)(name));
+        let labels = LazyCell::new(|| {
+            let strings = fields.iter().map(|field| (&*field.name, &*field.text));
+            pairs::labels(if is_declared(object) { "" } else { object.name() }, strings)
+        });
 
-            self.report(first_kind(name, Characters::of(name)));
-            if let Some(text) = value.as_str() {
-                let is_named = is_secret(Place::Body, name)
-                    && is_unmistakable(name, text)
-                    && !self.is_at_declared_field()
-                    && !(ends_with_any(name, &["secretkey"])
-                        && is_resource_name(text)
-                        && *selects_secret.get_or_insert_with(|| names_a_secret(fields)));
-                let is_paired = pairs::is_value_name(name)
-                    && labels.iter().any(|label| is_paired_secret(label, text));
-                self.report(kind_of(name, text).or((is_named || is_paired).then_some(Kind::Named)));
-            } else {
-                self.visit(value, name);
+        for Field { offset, name, text } in fields {
+            let path = Path::Field(object, name);
+            let is_named = is_secret(Place::Body, name)
+                && is_unmistakable(name, text)
+                && !is_declared(&path)
+                && !(selects_secret
+                    && ends_with_any(name, &["secretkey"])
+                    && is_resource_name(text));
+            let is_paired = pairs::is_value_name(name)
+                && labels.iter().any(|label| is_paired_secret(label, text));
+            if let Some(kind) = Syntax::of(name).kind_of(text, is_named || is_paired) {
+                self.findings.add(*offset, &path, kind);
             }
-            self.path.pop();
         }
     }
 
-    fn is_at_declared_field(&self) -> bool {
-        matches!(self.path[..], [Step::Field(name)] if (self.is_declared)(name))
+    #[inline(never)]
+    fn check_items(&mut self, first: usize, list: &Path<'_>) {
+        let items = &self.items[first..];
+        let name = list.name();
+        let syntax = Syntax::of(name);
+
+        let mut arguments = Vec::new();
+        // Unless a list is a command, only a long option can give a secret away.
+        if syntax == Syntax::Command || items.iter().any(|item| item.text.starts_with("--")) {
+            let mut words = vec![""; items.last().map_or(0, |last| last.index + 1)];
+            for item in items {
+                words[item.index] = &item.text;
+            }
+            arguments = commands::unmistakable_arguments(name, &words);
+        }
+
+        for Item { offset, index, text } in items {
+            if let Some(kind) = syntax.kind_of(text, arguments.binary_search(index).is_ok()) {
+                self.findings.add(*offset, &Path::Item(list, *index), kind);
+            }
+        }
     }
+}
 
-    fn is_at(&self, dotted: &str) -> bool {
-        self.names().flat_map(|name| name.split('.')).eq(dotted.split('.'))
-    }
+struct Finding {
+    offset: usize,
+    steps: Vec<Step>,
+    kind: Kind,
+}
 
-    fn names(&self) -> impl Iterator<Item = &str> {
-        self.path
-            .iter()
-            .filter_map(|step| if let Step::Field(name) = step { Some(*name) } else { None })
-    }
-
-    fn report(&mut self, kind: Option<Kind>) {
-        let Some(kind) = kind.filter(|_| self.found.len() < MAX_FIELDS) else { return };
-
+impl Finding {
+    fn describe(&self) -> SecretField {
         let mut path = String::new();
-        for step in &self.path {
-            let _ = match step {
-                Step::Field(name) if path.is_empty() => write!(path, "{}", mask(name)),
-                Step::Field(name) => write!(path, ".{}", mask(name)),
-                Step::Item(index) => write!(path, "[{index}]"),
-            };
+        let mut names = Vec::new();
+        for step in &self.steps {
+            match step {
+                Step::Field(name) => {
+                    let name = mask(name);
+                    path.extend([if path.is_empty() { "" } else { "." }, &name]);
+                    names.push(name);
+                }
+                Step::Item(index) => path += &format!("[{index}]"),
+            }
         }
-        let names: Vec<String> = self.names().map(mask).collect();
+
         let exemption = names.join(".").chars().take(MAX_PATH_CHARS).collect();
-        let path = path.chars().take(MAX_PATH_CHARS).collect();
-        self.found.push(SecretField { path, exemption, kind });
+        SecretField {
+            path: path.chars().take(MAX_PATH_CHARS).collect(),
+            exemption,
+            kind: self.kind,
+        }
     }
 }
 
-/// The kind of a secret within the value of a field. Its `name` only says how to read the value.
-fn kind_of(name: &str, value: &str) -> Option<Kind> {
-    let is_script = memchr(b' ', value.as_bytes()).is_some() && commands::is_command_name(name);
-    first_kind(value, Characters::of(value))
-        .or_else(|| has_credentials(name, value).then_some(Kind::Credentials))
-        .or_else(|| (is_script && !commands::in_script(value).is_empty()).then_some(Kind::Named))
+struct Findings<'a> {
+    exempt: &'a [String],
+    /// Ordered by their offsets. An outer object ends later, but can have earlier findings.
+    first: Vec<Finding>,
 }
 
-fn has_credentials(name: &str, value: &str) -> bool {
-    !authorization::in_field(name, value).is_empty()
+impl Findings<'_> {
+    fn add(&mut self, offset: usize, path: &Path<'_>, kind: Kind) {
+        let rank = self.first.partition_point(|other| other.offset <= offset);
+        let names = LazyCell::new(|| path.names());
+        if rank < MAX_FIELDS && !self.exempt.iter().any(|dotted| is_within(&names, dotted)) {
+            self.first.insert(rank, Finding { offset, steps: path.to_steps(), kind });
+            self.first.truncate(MAX_FIELDS);
+        }
+    }
+}
+
+/// Whether `dotted` is the start of `names`, joined by dots. A name can have dots of its own.
+fn is_within(names: &[&str], dotted: &str) -> bool {
+    let [name, inner @ ..] = names else { return false };
+    dotted.strip_prefix(name).is_some_and(|rest| {
+        rest.is_empty() || rest.strip_prefix('.').is_some_and(|rest| is_within(inner, rest))
+    })
+}
+
+/// How to read the strings of a field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Authorization,
+    Command,
+    Text,
+}
+
+impl Syntax {
+    fn of(name: &str) -> Self {
+        if authorization::is_header_name(name) {
+            Self::Authorization
+        } else if commands::is_command_name(name) {
+            Self::Command
+        } else {
+            Self::Text
+        }
+    }
+
+    /// The kind of a secret in a string. `is_named` says that its name or a neighbour gives it away.
+    #[inline(always)]
+    fn kind_of(self, text: &str, is_named: bool) -> Option<Kind> {
+        let characters = Characters::of(text);
+        if let Some(kind) = first_kind(text, characters) {
+            return Some(kind);
+        }
+        match self {
+            Self::Authorization if !authorization::in_header(text).is_empty() => {
+                Some(Kind::Credentials)
+            }
+            Self::Command if characters.has_all(" ") && !commands::in_script(text).is_empty() => {
+                Some(Kind::Named)
+            }
+            _ => is_named.then_some(Kind::Named),
+        }
+    }
 }
 
 fn is_paired_secret(label: &str, value: &str) -> bool {
     pairs::is_secret_label(label, value) && is_unmistakable(label, value)
-        || has_credentials(label, value)
+        || !authorization::in_field(label, value).is_empty()
 }
 
-/// Whether an object names a Kubernetes Secret, so that its `secretKey` selects an entry.
-fn names_a_secret(fields: &[Field<'_>]) -> bool {
-    fields.iter().any(|(name, _)| {
-        ends_with_any(name, &["secretname", "existingsecret"]) || is_any(name, &["remoteRef"])
-    })
+/// Whether a field names a Kubernetes Secret, so that a `secretKey` beside it selects an entry.
+fn names_a_secret(field: &str) -> bool {
+    ends_with_any(field, &["secretname", "existingsecret"]) || is_any(field, &["remoteRef"])
 }

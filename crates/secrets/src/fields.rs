@@ -11,7 +11,7 @@ use std::{
 use crate::{
     authorization, commands,
     encoding::decoded,
-    json::{self, Field, Json},
+    json::{Field, Json},
     names::{Place, ends_with_any, is_secret, letters},
     pairs,
     readable::{is_readable, is_switch},
@@ -167,8 +167,9 @@ impl<'a> Search<'a> {
         match value {
             Json::Object(fields) => self.visit_fields(fields, name, secrecy),
             Json::List(items) => {
-                let mut arguments =
-                    commands::in_list(name, &json::words(items)).into_iter().peekable();
+                let words: Vec<&str> =
+                    items.iter().map(|item| item.as_str().unwrap_or("")).collect();
+                let mut arguments = commands::in_list(name, &words).into_iter().peekable();
                 for (index, item) in items.iter().enumerate() {
                     let own = std::iter::from_fn(|| arguments.next_if(|(at, _)| *at == index));
                     let secrets = own.map(|(_, secret)| secret).collect();

@@ -1,15 +1,124 @@
-//! Splits a JSON text into its strings. Unlike `serde_json`, it keeps their places, and copies only
+//! Reads the strings of a JSON text. Unlike `serde_json`, it keeps their places, and copies only
 //! those that have escapes.
 
 use std::{borrow::Cow, ops::Range};
 
 use memchr::memchr2;
 
+/// The start of a value. The reader skips numbers, booleans and nulls.
+pub(crate) enum Token<'a> {
+    /// The range includes the quotes.
+    String(Range<usize>, Cow<'a, str>),
+    List,
+    Object,
+}
+
+/// A call for each token would cost more than reading it, so the methods are inlined.
+pub(crate) struct Reader<'a> {
+    text: &'a str,
+    pub(crate) position: usize,
+}
+
+impl<'a> Reader<'a> {
+    /// `text` must be valid.
+    pub(crate) fn new(text: &'a str) -> Self {
+        Self { text, position: 0 }
+    }
+
+    /// The next item of a list, or `None` at its end. Advances `index` to that item.
+    #[inline(always)]
+    pub(crate) fn item(&mut self, index: &mut usize) -> Option<Token<'a>> {
+        let mut rest = &self.text.as_bytes()[self.position..];
+        while let [byte, after @ ..] = rest {
+            rest = after;
+            match byte {
+                b',' => *index += 1,
+                b'"' | b'[' | b']' | b'{' | b'}' => return self.token(*byte, rest),
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// The name of the next field of an object, or `None` at its end.
+    #[inline(always)]
+    pub(crate) fn name(&mut self) -> Option<Cow<'a, str>> {
+        if let Token::String(_, name) = self.item(&mut 0)? { Some(name) } else { None }
+    }
+
+    /// The value after a name, or that of the whole text. `None` if it is skipped.
+    #[inline(always)]
+    pub(crate) fn value(&mut self) -> Option<Token<'a>> {
+        let mut rest = &self.text.as_bytes()[self.position..];
+        while let [b':' | b' ' | b'\t' | b'\n' | b'\r', after @ ..] = rest {
+            rest = after;
+        }
+        let (first, rest) = rest.split_first()?;
+        self.token(*first, rest)
+    }
+
+    /// Reads the token that starts with `first`, which `rest` follows.
+    #[inline(always)]
+    fn token(&mut self, first: u8, rest: &[u8]) -> Option<Token<'a>> {
+        self.position = self.text.len() - rest.len();
+        match first {
+            b'"' => {
+                let start = self.position;
+                let length = memchr2(b'"', b'\\', rest)?;
+                let (length, text) = match rest[length] {
+                    b'"' => (length, self.text[start..start + length].into()),
+                    _ => unescape(&self.text[start - 1..])?,
+                };
+                self.position = start + length + 1;
+                Some(Token::String(start - 1..self.position, text))
+            }
+            b'[' => Some(Token::List),
+            b'{' => Some(Token::Object),
+            _ => None,
+        }
+    }
+}
+
+/// The string with which `json` starts: its written length between the quotes, and its content.
+fn unescape(json: &str) -> Option<(usize, Cow<'_, str>)> {
+    let mut rest = &json[1..];
+    let mut decoded = String::new();
+    let mut has_other_escapes = false;
+    loop {
+        let (part, after) = rest.split_at(memchr2(b'"', b'\\', rest.as_bytes())?);
+        decoded += part;
+        let [b'\\', escaped, ..] = *after.as_bytes() else {
+            rest = &after[1..];
+            break;
+        };
+
+        // Decoding the usual escapes here spares a long script a slower pass of `serde_json`.
+        has_other_escapes |= !matches!(escaped, b'n' | b't' | b'"' | b'\\' | b'/');
+        decoded.push(match escaped {
+            b'n' => '\n',
+            b't' => '\t',
+            other => other.into(),
+        });
+        rest = after.get(2..)?;
+    }
+
+    let written = &json[..json.len() - rest.len()];
+    let content = &written[1..written.len() - 1];
+    let text = if has_other_escapes {
+        // Half a surrogate pair cannot be decoded, so that string is read as it was written.
+        serde_json::from_str(written).map_or(content.into(), Cow::Owned)
+    } else {
+        decoded.into()
+    };
+    Some((content.len(), text))
+}
+
 pub(crate) type Field<'a> = (Cow<'a, str>, Json<'a>);
 
 pub(crate) enum Json<'a> {
     /// The range includes the quotes.
     String(Range<usize>, Cow<'a, str>),
+    /// It ends with its last string, list or object.
     List(Vec<Json<'a>>),
     Object(Vec<Field<'a>>),
     /// A number, a boolean or null.
@@ -19,7 +128,31 @@ pub(crate) enum Json<'a> {
 impl<'a> Json<'a> {
     /// `text` must be valid, and its depth must have been limited.
     pub(crate) fn parse(text: &'a str) -> Self {
-        Parser { text, position: 0 }.value().unwrap_or(Self::Other)
+        let mut reader = Reader::new(text);
+        Self::read(reader.value(), &mut reader)
+    }
+
+    fn read(first: Option<Token<'a>>, reader: &mut Reader<'a>) -> Self {
+        match first {
+            Some(Token::String(range, text)) => Self::String(range, text),
+            Some(Token::List) => {
+                let mut items = Vec::new();
+                let mut index = 0;
+                while let Some(token) = reader.item(&mut index) {
+                    items.resize_with(index, || Self::Other);
+                    items.push(Self::read(Some(token), reader));
+                }
+                Self::List(items)
+            }
+            Some(Token::Object) => {
+                let mut fields = Vec::new();
+                while let Some(name) = reader.name() {
+                    fields.push((name, Self::read(reader.value(), reader)));
+                }
+                Self::Object(fields)
+            }
+            None => Self::Other,
+        }
     }
 
     pub(crate) fn as_str(&self) -> Option<&str> {
@@ -33,83 +166,5 @@ impl<'a> Json<'a> {
             Self::Object(fields) => fields.iter().flat_map(|(_, value)| value.strings()).collect(),
             Self::Other => Vec::new(),
         }
-    }
-}
-
-/// The items of a list as the words of a command.
-pub(crate) fn words<'a>(items: &'a [Json<'a>]) -> Vec<&'a str> {
-    items.iter().map(|item| item.as_str().unwrap_or("")).collect()
-}
-
-struct Parser<'a> {
-    text: &'a str,
-    position: usize,
-}
-
-impl<'a> Parser<'a> {
-    /// `None` after the last value of a list or an object.
-    fn value(&mut self) -> Option<Json<'a>> {
-        let bytes = self.text.as_bytes();
-        while let b',' | b':' | b' ' | b'\t' | b'\n' | b'\r' = bytes.get(self.position)? {
-            self.position += 1;
-        }
-
-        let start = self.position;
-        self.position += 1;
-        match bytes[start] {
-            b'}' | b']' => None,
-            b'"' => self.string(start),
-            b'[' => Some(Json::List(std::iter::from_fn(|| self.value()).collect())),
-            b'{' => {
-                let mut fields = Vec::new();
-                while let Some(Json::String(_, name)) = self.value() {
-                    fields.push((name, self.value()?));
-                }
-                Some(Json::Object(fields))
-            }
-            _ => {
-                while !matches!(bytes.get(self.position), Some(b',' | b'}' | b']') | None) {
-                    self.position += 1;
-                }
-                Some(Json::Other)
-            }
-        }
-    }
-
-    fn string(&mut self, start: usize) -> Option<Json<'a>> {
-        let bytes = self.text.as_bytes();
-        let mut decoded = String::new();
-        let mut has_other_escapes = false;
-        let last = loop {
-            let end = self.position + memchr2(b'"', b'\\', bytes.get(self.position..)?)?;
-            let part = self.text.get(self.position..end)?;
-            self.position = end + 1;
-            if bytes[end] == b'"' {
-                break part;
-            }
-
-            // Decoding the usual escapes here spares a long script a second pass.
-            decoded += part;
-            decoded.push(match *bytes.get(self.position)? {
-                b'n' => '\n',
-                b't' => '\t',
-                escaped => {
-                    has_other_escapes |= !matches!(escaped, b'"' | b'\\' | b'/');
-                    escaped.into()
-                }
-            });
-            self.position += 1;
-        };
-
-        let written = &self.text[start..self.position];
-        let text = if has_other_escapes {
-            // Half a surrogate pair cannot be decoded, so that string is read as it was written.
-            serde_json::from_str(written).map_or(written[1..written.len() - 1].into(), Cow::Owned)
-        } else if decoded.is_empty() {
-            last.into()
-        } else {
-            (decoded + last).into()
-        };
-        Some(Json::String(start..self.position, text))
     }
 }

@@ -146,6 +146,13 @@ fn refusal_has_the_path_but_never_the_secret() {
 }
 
 #[test]
+fn refusal_lists_the_first_fields_in_the_order_of_the_text() {
+    let context = json!({ "a": TOKEN, "b": [TOKEN, 1, null, vec![TOKEN; 9], TOKEN], "c": TOKEN });
+
+    assert_eq!(refused(&context), ["a", "b[0]", "b[3][0]", "b[3][1]", "b[3][2]"]);
+}
+
+#[test]
 fn hosts_and_text_that_could_run_stay_visible() {
     for (text, expected) in [
         ("postgres://a:b;reboot;@db", "postgres://a:█;reboot;@db"),
