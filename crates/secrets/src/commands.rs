@@ -11,7 +11,8 @@ use crate::{
     authorization,
     characters::Characters,
     names::{
-        Place, is_any, is_name_char, is_secret, is_switch_name, leading_name, letters, name_before,
+        Place, ends_with_any, is_any, is_name_char, is_secret, is_switch_name, leading_name,
+        letters, name_before,
     },
     pairs::may_be_secret_label,
     readable::{is_readable, is_switch},
@@ -74,11 +75,13 @@ pub fn in_word(word: &str) -> Vec<Secret<'_>> {
 
     let mut found = if characters.has_all("?") { in_query(word) } else { Vec::new() };
     found.extend(named_value(word, 0..word.len()));
-    if characters.has_all(",") && !word.contains(char::is_whitespace) {
+    if characters.has_all(",") {
+        let is_list = LazyCell::new(|| !word.contains(char::is_whitespace));
         let mut start = 0;
-        for item in word.split(',') {
+        for item in word.as_bytes().split(|byte| *byte == b',') {
             // A host could follow an `@`.
-            found.extend(named_value(word, start..start + item.find('@').unwrap_or(item.len())));
+            let length = item.iter().take_while(|byte| **byte != b'@').count();
+            found.extend(named_value(word, start..start + length).filter(|_| *is_list));
             start += item.len() + 1;
         }
     }
@@ -217,15 +220,16 @@ fn is_secret_option(option: &str, value: &str) -> bool {
 /// The secret in `X-Api-Key: X` or `Authorization: Basic X`.
 fn header_value(header: &str) -> Option<Range<usize>> {
     let (name, value) = header.split_once(':')?;
-    let name_letters = letters(name);
-    let has_secret = is_secret(Place::Command, name)
-        || HEADER_ENDINGS.iter().any(|ending| name_letters.ends_with(ending));
+    if !is_secret(Place::Command, name) && !ends_with_any(&letters(name), &HEADER_ENDINGS) {
+        return None;
+    }
+
     let value = value.trim_start_matches(' ');
     let secret = match value.split_once(' ') {
         Some((scheme, rest)) if scheme.chars().all(char::is_alphabetic) => rest,
         _ => value,
     };
-    (has_secret && !is_switch(secret)).then_some(header.len() - secret.len()..header.len())
+    (!is_switch(secret)).then_some(header.len() - secret.len()..header.len())
 }
 
 /// The passwords in options such as `curl -u user:X`, if the first word is such a client.
@@ -239,7 +243,7 @@ pub fn in_client<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
     passwords(words, |previous, word| {
         let is_attached =
             program == "curl" && (word.starts_with("-u") || word.starts_with("--user="));
-        if !is_attached && !options.contains(&previous) {
+        if !is_attached && !(previous.starts_with('-') && options.contains(&previous)) {
             return None;
         }
         let password = if form == Form::WithUser { word.split_once(':')?.1 } else { word };
@@ -400,6 +404,11 @@ fn in_wrapped_clients<'a>(words: &[&'a str]) -> Vec<Argument<'a>> {
         found.extend(secrets.map(|(at, secret)| (start + at, secret)));
     }
     found
+}
+
+/// Whether a text has several words, and one of them could be an option or a setting.
+pub(crate) fn may_be_script(characters: Characters<'_>) -> bool {
+    characters.has_all(" ") && characters.has_any("-=")
 }
 
 /// The unmistakable secrets of the commands in a text, which only the rules for commands find. The

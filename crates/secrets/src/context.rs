@@ -302,7 +302,9 @@ impl Syntax {
             Self::Authorization if !authorization::in_header(text).is_empty() => {
                 Some(Kind::Credentials)
             }
-            Self::Command if characters.has_all(" ") && !commands::in_script(text).is_empty() => {
+            Self::Command
+                if commands::may_be_script(characters) && !commands::in_script(text).is_empty() =>
+            {
                 Some(Kind::Named)
             }
             _ => is_named.then_some(Kind::Named),

@@ -56,7 +56,7 @@ pub(crate) fn prefixed_tokens(text: &str) -> impl Iterator<Item = Range<usize>> 
         let start = after_escape(text, start);
 
         let mut starts_part = true;
-        for at in start..word.end.min(start + MAX_TOKEN_OFFSET) {
+        for at in start..(word.end - MIN_RANDOM_BYTES).min(start + MAX_TOKEN_OFFSET) {
             // `sk` is also a language and a country, so it must not follow another part.
             if starts_part
                 && is_token(&text[at..word.end])
@@ -73,13 +73,14 @@ pub(crate) fn prefixed_tokens(text: &str) -> impl Iterator<Item = Range<usize>> 
 
 fn is_token(word: &str) -> bool {
     // This is the first letter of a prefix. Most words end here.
-    if !matches!(
-        word.as_bytes().first(),
-        Some(b'A' | b'd' | b'g' | b'h' | b'n' | b'p' | b'r' | b's' | b'w' | b'x')
-    ) {
+    let Some(first @ (b'A' | b'd' | b'g' | b'h' | b'n' | b'p' | b'r' | b's' | b'w' | b'x')) =
+        word.bytes().next()
+    else {
         return false;
-    }
-    TOKEN_PREFIXES.iter().any(|&(prefix, min_bytes)| {
+    };
+
+    let mut candidates = TOKEN_PREFIXES.iter().filter(|(prefix, _)| prefix.as_bytes()[0] == first);
+    candidates.any(|&(prefix, min_bytes)| {
         word.strip_prefix(prefix).is_some_and(|rest| {
             let mut runs = rest.split(['-', '_']).filter(|run| run.len() >= MIN_RANDOM_BYTES);
             let is_random = match prefix {
