@@ -10,7 +10,7 @@ use memchr::memchr2_iter;
 
 use crate::{
     encoding::{COLOUR, after_escape},
-    names::{Place, ends_with_any, is_name_char, is_secret, name_before},
+    names::{Place, ends_with_any, is_secret, leading_name, name_before},
     pairs::{self, is_field_gap},
     sql,
     values::{has_both_cases, has_letters_and_digits, is_doubtful, is_random, is_secret_value},
@@ -127,13 +127,10 @@ fn label_before(text: &str, start: usize) -> Option<Range<usize>> {
 
 fn label_after(text: &str, end: usize) -> Option<Range<usize>> {
     let field = text[end..].trim_start_matches(is_field_gap);
-    let rest = field.trim_start_matches(is_name_char);
-    if !pairs::is_label_name(&field[..field.len() - rest.len()]) {
-        return None;
-    }
-    let label = rest.trim_start_matches(is_field_gap).strip_prefix([':', '='])?;
-    let label = label.trim_start_matches(is_field_gap);
-    Some(text.len() - label.len()..text.len() - label.trim_start_matches(is_name_char).len())
+    let name = Some(leading_name(field)).filter(|name| pairs::is_label_name(name))?;
+    let rest = field[name.len()..].trim_start_matches(is_field_gap).strip_prefix([':', '='])?;
+    let start = text.len() - rest.trim_start_matches(is_field_gap).len();
+    Some(start..start + leading_name(&text[start..]).len())
 }
 
 impl Assignment {

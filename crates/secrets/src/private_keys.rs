@@ -19,8 +19,10 @@ const MAX_LABEL_BYTES: usize = 40;
 static BEGIN_FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(BEGIN));
 
 /// `PRIVATE KEY` in Base64, from its first, second and third letter. Wherever the label starts, one
-/// of these letters starts a group of three bytes.
-const ENCODED_LABELS: [&str; 3] = ["UFJJVkFURSBL", "UklWQVRFIEtF", "SVZBVEUgS0VZ"];
+/// of these letters starts a group of three bytes. Each has the offset of a `V`, so that one search
+/// finds all three.
+const ENCODED_LABELS: [(&str, usize); 3] =
+    [("UFJJVkFURSBL", 4), ("UklWQVRFIEtF", 5), ("SVZBVEUgS0VZ", 1)];
 
 /// The ranges that hold the keys' own lines, without their labels.
 pub(crate) fn lines(text: &str) -> Vec<Range<usize>> {
@@ -33,28 +35,19 @@ pub(crate) fn lines(text: &str) -> Vec<Range<usize>> {
         lines.extend(lines_after_label(text, at + BEGIN.len(), "PRIVATE KEY"));
     }
 
-    let labels = encoded_labels(text.as_bytes());
-    for (index, &start) in labels.iter().enumerate() {
-        let end = labels.get(index + 1).map_or(text.len(), |&next| next);
-        lines.extend(encoded_lines(text, start..end));
+    let bytes = text.as_bytes();
+    let mut labels = memchr_iter(b'V', bytes).filter_map(|at| encoded_label(bytes, at)).peekable();
+    while let Some(start) = labels.next() {
+        lines.extend(encoded_lines(text, start..labels.peek().map_or(text.len(), |next| *next)));
     }
     lines
 }
 
-/// The offsets of the [`ENCODED_LABELS`], in ascending order. One search for `V` finds all three.
-fn encoded_labels(text: &[u8]) -> Vec<usize> {
-    let mut labels = Vec::new();
-    for at in memchr_iter(b'V', text) {
-        let (label, offset) = match text.get(at + 1) {
-            Some(b'k') => (ENCODED_LABELS[0], 4),
-            Some(b'R') => (ENCODED_LABELS[1], 5),
-            Some(b'Z') => (ENCODED_LABELS[2], 1),
-            _ => continue,
-        };
-        labels
-            .extend(at.checked_sub(offset).filter(|&at| text[at..].starts_with(label.as_bytes())));
-    }
-    labels
+/// The start of the encoded label whose `V` is at `at`.
+fn encoded_label(text: &[u8], at: usize) -> Option<usize> {
+    ENCODED_LABELS.iter().find_map(|(label, offset)| {
+        at.checked_sub(*offset).filter(|&start| text[start..].starts_with(label.as_bytes()))
+    })
 }
 
 /// The lines of the block whose label starts at `start`, if the label contains `words`.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     encoding::{after_escape, is_base64url},
-    values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits},
+    values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits, is_mixed},
 };
 
 /// The prefixes that issuers give their tokens, so that scanners can find them. Each has the
@@ -90,7 +90,7 @@ fn is_token(word: &str) -> bool {
                 "sk-" => runs.any(|run| has_letters_and_digits(run) || has_both_cases(run)),
                 // These four letters also occur in Base64, but Google's keys have a fixed length.
                 "AIza" => rest.len() == min_bytes,
-                _ => runs.next().is_some() || has_both_cases(rest) && has_letters_and_digits(rest),
+                _ => runs.next().is_some() || is_mixed(rest),
             };
             rest.len() >= min_bytes && is_random
         })

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     encoding::{COLOUR, decoded},
-    names::{Place, is_name_char, is_secret, name_before},
+    names::{Place, is_name_char, is_secret, leading_name, name_before},
     pairs::{self, is_field_gap},
 };
 
@@ -45,8 +45,8 @@ impl Objects {
         if is_value {
             object.values.push(separator);
         } else {
-            let label = rest.trim_start_matches(is_field_gap).split(|c| !is_name_char(c)).next();
-            let is_ordinary = !label.is_some_and(pairs::may_be_secret_label);
+            let label = leading_name(rest.trim_start_matches(is_field_gap));
+            let is_ordinary = !pairs::may_be_secret_label(label);
             object.labels.entry(name.to_owned()).or_default().push(is_ordinary);
         }
     }

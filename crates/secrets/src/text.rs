@@ -120,23 +120,17 @@ fn find_with<'a>(original: &'a str, characters: Characters<'_>) -> Vec<Secret<'a
             found.push(Secret::shaped(Kind::UrlPassword, password));
         }
     }
-
-    let may_have_header = characters.has_all("authorization") || characters.has_all("bearer ");
-    let may_have_sql = characters.has_all("password'") || characters.has_all("identified by");
-    if may_have_header || may_have_sql {
-        let lower = text.to_ascii_lowercase();
-        if may_have_header {
-            for credentials in authorization::find(text, &lower) {
-                found.push(Secret::shaped(Kind::Credentials, credentials));
-            }
-        }
-        if may_have_sql {
-            for password in sql::passwords(text, &lower) {
-                found.push(Secret::shaped(Kind::Named, password));
-            }
+    let lower = LazyCell::new(|| text.to_ascii_lowercase());
+    if characters.has_all("authorization") || characters.has_all("bearer ") {
+        for credentials in authorization::find(text, &lower) {
+            found.push(Secret::shaped(Kind::Credentials, credentials));
         }
     }
-
+    if characters.has_all("password'") || characters.has_all("identified by") {
+        for password in sql::passwords(text, &lower) {
+            found.push(Secret::shaped(Kind::Named, password));
+        }
+    }
     if has_sign {
         for Assignment { name, value } in assignments::find(text) {
             found.push(Secret::named(&original[name], value));

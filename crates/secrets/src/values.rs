@@ -112,9 +112,7 @@ pub(crate) fn is_doubtful(name: &str, value: &str) -> bool {
 
 /// Whether a value could name a file or an entry of a Kubernetes Secret.
 pub(crate) fn is_resource_name(value: &str) -> bool {
-    value.chars().all(is_name_char)
-        && !is_random(value)
-        && !(has_both_cases(value) && has(value, u8::is_ascii_digit))
+    value.chars().all(is_name_char) && !is_random(value) && !is_mixed(value)
 }
 
 /// `15m` or `30d`.
@@ -207,6 +205,11 @@ pub(crate) fn is_random(value: &str) -> bool {
 
 pub(crate) fn has_both_cases(value: &str) -> bool {
     has(value, u8::is_ascii_lowercase) && has(value, u8::is_ascii_uppercase)
+}
+
+/// Whether a value has both cases and a digit, as passwords often must.
+pub(crate) fn is_mixed(value: &str) -> bool {
+    has_both_cases(value) && has(value, u8::is_ascii_digit)
 }
 
 fn has(value: &str, class: fn(&u8) -> bool) -> bool {

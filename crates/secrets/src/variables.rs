@@ -34,7 +34,7 @@ impl<'a> Reads<'a> {
         let mut reads = Self::default();
         for script in scripts {
             reads.is_indirect |= reads_variables_indirectly(script);
-            reads.names.extend(script.split('$').skip(1).map(leading_name));
+            reads.names.extend(script.split('$').skip(1).map(expanded_name));
         }
         reads
     }
@@ -45,7 +45,7 @@ impl<'a> Reads<'a> {
 }
 
 /// `NAME` in `NAME/bin`, `{NAME}` and Kubernetes' `(NAME)`.
-fn leading_name(text: &str) -> &str {
+fn expanded_name(text: &str) -> &str {
     let text = text.trim_start_matches(['{', '(']);
     text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
 }
