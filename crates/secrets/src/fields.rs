@@ -135,9 +135,9 @@ pub enum Hidden {
 /// `json` must be valid, and its depth must have been limited.
 pub fn in_json(json: &str, rules: &FieldRules<'_>) -> Vec<JsonString> {
     let root = &Json::parse(json);
-    let mut search =
-        Search { rules, root, reads: OnceCell::new(), path: Vec::new(), found: Vec::new() };
-    search.visit(root, "", None, Vec::new());
+    let exempt: Vec<&[String]> = rules.exempt.iter().map(Vec::as_slice).collect();
+    let mut search = Search { rules, root, reads: OnceCell::new(), found: Vec::new() };
+    search.visit(root, "", &exempt, None, Vec::new());
     search.found
 }
 
@@ -146,26 +146,26 @@ struct Search<'a> {
     root: &'a Json<'a>,
     /// A container's command can read the variable that another field sets.
     reads: OnceCell<Reads<'a>>,
-    path: Vec<String>,
     found: Vec<JsonString>,
 }
 
 impl<'a> Search<'a> {
-    /// `name` is that of the nearest field. `secrets` are those that only the neighbours of a
-    /// string give away.
+    /// `name` is that of the nearest field. The `exempt` paths start at this value. `secrets` are
+    /// those that only the neighbours of a string give away.
     fn visit(
         &mut self,
         value: &'a Json<'a>,
         name: &'a str,
+        exempt: &[&[String]],
         secrecy: Option<Secrecy<'a>>,
         secrets: Vec<Secret<'a>>,
     ) {
-        if self.rules.exempt.contains(&self.path) {
+        if exempt.iter().any(|path| path.is_empty()) {
             return;
         }
 
         match value {
-            Json::Object(fields) => self.visit_fields(fields, name, secrecy),
+            Json::Object(fields) => self.visit_fields(fields, name, exempt, secrecy),
             Json::List(items) => {
                 let words: Vec<&str> =
                     items.iter().map(|item| item.as_str().unwrap_or("")).collect();
@@ -173,9 +173,7 @@ impl<'a> Search<'a> {
                 for (index, item) in items.iter().enumerate() {
                     let own = std::iter::from_fn(|| arguments.next_if(|(at, _)| *at == index));
                     let secrets = own.map(|(_, secret)| secret).collect();
-                    self.path.push(index.to_string());
-                    self.visit(item, name, secrecy, secrets);
-                    self.path.pop();
+                    self.visit(item, name, &paths_within(exempt, index), secrecy, secrets);
                 }
             }
             Json::String(range, text) => {
@@ -190,7 +188,13 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn visit_fields(&mut self, fields: &'a [Field<'a>], name: &'a str, outer: Option<Secrecy<'a>>) {
+    fn visit_fields(
+        &mut self,
+        fields: &'a [Field<'a>],
+        name: &'a str,
+        exempt: &[&[String]],
+        outer: Option<Secrecy<'a>>,
+    ) {
         let strings = fields.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)));
         let labels = pairs::labels(name, strings);
         for (name, value) in fields {
@@ -200,7 +204,6 @@ impl<'a> Search<'a> {
                 Some(Secrecy::Named(_)) | None => self.rules.secrecy(name).or(inherited),
             };
 
-            let mut name = &**name;
             let mut secrets = Vec::new();
             // Every label must agree, or a sender could hide any value by adding one.
             if let Some(text) = value.as_str().filter(|_| pairs::is_value_name(name)) {
@@ -212,12 +215,14 @@ impl<'a> Search<'a> {
                 }
             }
 
-            self.path.push(name.to_string());
-            if name.contains('\0') {
-                name = "";
-            }
-            self.visit(value, name, secrecy, secrets);
-            self.path.pop();
+            let exempt = paths_within(exempt, name);
+            self.visit(
+                value,
+                if name.contains('\0') { "" } else { name },
+                &exempt,
+                secrecy,
+                secrets,
+            );
         }
     }
 
@@ -234,6 +239,11 @@ impl<'a> Search<'a> {
         }
         joined(text, parts)
     }
+}
+
+/// What remains of the paths that start with this name or index.
+fn paths_within<'p>(paths: &[&'p [String]], step: impl ToString) -> Vec<&'p [String]> {
+    paths.iter().filter_map(|path| path.strip_prefix(&[step.to_string()])).collect()
 }
 
 /// Whether the only field of a secret's object holds that secret, as in GraphQL's
