@@ -50,8 +50,8 @@ pub fn in_context(
         findings: Findings { exempt, first: Vec::new() },
     };
     match search.reader.value() {
-        Some(Token::Object) => search.read_object(&Path::Root),
-        Some(Token::List) => search.read_list(&Path::Root),
+        Some(Token::Object) => search.read_object(&Path::Root, ""),
+        Some(Token::List) => search.read_list(&Path::Root, ""),
         Some(Token::String(..)) | None => {}
     }
     search.findings.first.iter().map(Finding::describe).collect()
@@ -65,15 +65,6 @@ enum Path<'a> {
 }
 
 impl Path<'_> {
-    /// The name of the nearest field.
-    fn name(&self) -> &str {
-        match self {
-            Self::Root => "",
-            Self::Field(_, name) => name,
-            Self::Item(list, _) => list.name(),
-        }
-    }
-
     fn names(&self) -> Vec<&str> {
         match self {
             Self::Root => Vec::new(),
@@ -123,7 +114,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn read_object(&mut self, path: &Path<'_>) {
+    /// `nearest` is the name of the nearest field.
+    fn read_object(&mut self, path: &Path<'_>, nearest: &str) {
         let first = self.fields.len();
         let mut selects_secret = false;
         while let Some(name) = self.reader.name() {
@@ -136,19 +128,19 @@ impl Search<'_> {
             selects_secret |= names_a_secret(&name);
             match self.reader.value() {
                 Some(Token::String(_, text)) => self.fields.push(Field { offset, name, text }),
-                Some(Token::Object) => self.read_object(&path),
-                Some(Token::List) => self.read_list(&path),
+                Some(Token::Object) => self.read_object(&path, &name),
+                Some(Token::List) => self.read_list(&path, pairs::shared_name(&name)),
                 None => {}
             }
         }
 
         if self.fields.len() > first {
-            self.check_fields(first, path, selects_secret);
+            self.check_fields(first, path, nearest, selects_secret);
             self.fields.truncate(first);
         }
     }
 
-    fn read_list(&mut self, path: &Path<'_>) {
+    fn read_list(&mut self, path: &Path<'_>, name: &str) {
         let first = self.items.len();
         let mut index = 0;
         while let Some(token) = self.reader.item(&mut index) {
@@ -156,25 +148,31 @@ impl Search<'_> {
                 Token::String(range, text) => {
                     self.items.push(Item { offset: range.end, index, text });
                 }
-                Token::Object => self.read_object(&Path::Item(path, index)),
-                Token::List => self.read_list(&Path::Item(path, index)),
+                Token::Object => self.read_object(&Path::Item(path, index), name),
+                Token::List => self.read_list(&Path::Item(path, index), name),
             }
         }
 
         if self.items.len() > first {
-            self.check_items(first, path);
+            self.check_items(first, path, name);
             self.items.truncate(first);
         }
     }
 
     // Inlined, it would slow down the reading of every object.
     #[inline(never)]
-    fn check_fields(&mut self, first: usize, object: &Path<'_>, selects_secret: bool) {
+    fn check_fields(
+        &mut self,
+        first: usize,
+        object: &Path<'_>,
+        nearest: &str,
+        selects_secret: bool,
+    ) {
         let fields = &self.fields[first..];
         let is_declared = |path: &Path<'_>| matches!(path, Path::Field(Path::Root, name) if (self.is_declared)(name));
         let labels = LazyCell::new(|| {
             let strings = fields.iter().map(|field| (&*field.name, &*field.text));
-            pairs::labels(if is_declared(object) { "" } else { object.name() }, strings)
+            pairs::labels(if is_declared(object) { "" } else { nearest }, strings)
         });
 
         for Field { offset, name, text } in fields {
@@ -194,9 +192,8 @@ impl Search<'_> {
     }
 
     #[inline(never)]
-    fn check_items(&mut self, first: usize, list: &Path<'_>) {
+    fn check_items(&mut self, first: usize, list: &Path<'_>, name: &str) {
         let items = &self.items[first..];
-        let name = list.name();
         let syntax = Syntax::of(name);
 
         let mut arguments = Vec::new();

@@ -64,6 +64,13 @@ enum Secrecy<'a> {
 }
 
 impl Secrecy<'_> {
+    fn shared(self) -> Self {
+        match self {
+            Self::Listed => self,
+            Self::Named(name) => Self::Named(pairs::shared_name(name)),
+        }
+    }
+
     fn hides(self, value: &str) -> bool {
         match self {
             Self::Listed => !is_switch(value),
@@ -167,6 +174,8 @@ impl<'a> Search<'a> {
         match value {
             Json::Object(fields) => self.visit_fields(fields, name, exempt, secrecy),
             Json::List(items) => {
+                let name = pairs::shared_name(name);
+                let secrecy = secrecy.map(Secrecy::shared);
                 let words: Vec<&str> =
                     items.iter().map(|item| item.as_str().unwrap_or("")).collect();
                 let mut arguments = commands::in_list(name, &words).into_iter().peekable();

@@ -2,6 +2,7 @@
 //! of the first is the *label* of the second.
 
 use crate::{
+    authorization::is_header_name,
     names::{self, Place, ends_with_any},
     values::{has_both_cases, is_random, is_secret_value},
 };
@@ -37,6 +38,24 @@ pub(crate) fn labels<'a>(
         labels if labels.len() > MAX_FIELDS => Vec::new(),
         labels if labels.is_empty() => vec![name],
         labels => labels,
+    }
+}
+
+/// The name that the items of a list share. Each item reads it again, so a very long name would
+/// take quadratic time. It is replaced by a short one that gives away at least the same secrets.
+#[inline]
+pub(crate) fn shared_name(name: &str) -> &str {
+    const MAX_NAME_BYTES: usize = 256;
+
+    if name.len() <= MAX_NAME_BYTES {
+        name
+    } else if may_be_secret_label(name) {
+        // An option, because a variable's value stays visible if a script reads that variable.
+        "--password"
+    } else if is_header_name(name) {
+        "authorization"
+    } else {
+        ""
     }
 }
 

@@ -328,6 +328,21 @@ fn argument_after_an_unmistakable_option_is_refused() {
     assert_eq!(refused(&json!({ "existing_password": "hunter2" })), ["existing_password"]);
 }
 
+/// Reading the name again for each item would take hours.
+#[test]
+fn long_name_of_a_long_list_gives_its_secrets_away_in_linear_time() {
+    let name = "a".repeat(500_000) + "_password";
+    let mut items = vec![json!([{ "id": 1, "value": "true" }, "a-b"]); 20_000];
+    items.push(json!({ "id": 1, "value": "hunter2" }));
+    let context = json!({ name: items });
+
+    let strings = in_json(&context.to_string(), &FieldRules::default());
+
+    assert!(matches!(strings[1].hidden, Hidden::Whole));
+    assert!(matches!(&strings[40_000].hidden, Hidden::Parts(parts) if parts.len() == 1));
+    assert_eq!(refused(&context).len(), 1);
+}
+
 #[test]
 fn password_in_braces_is_no_placeholder() {
     assert!(FieldRules::default().hides("password", "{{Xk9.fj2-Qm}}"));
