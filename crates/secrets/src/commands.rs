@@ -5,7 +5,7 @@
 
 use std::{cell::LazyCell, ops::Range};
 
-use memchr::{memchr2, memchr2_iter, memrchr2};
+use memchr::{memchr, memchr2, memchr2_iter, memrchr2};
 
 use crate::{
     authorization,
@@ -74,21 +74,22 @@ pub fn in_word(word: &str) -> Vec<Secret<'_>> {
     }
 
     let mut found = if characters.has_all("?") { in_query(word) } else { Vec::new() };
-    found.extend(named_value(word, 0..word.len()));
+    found.extend(named_value(word, 0..word.len(), &[]));
     if characters.has_all(",") {
         let is_list = LazyCell::new(|| !word.contains(char::is_whitespace));
         let mut start = 0;
         for item in word.as_bytes().split(|byte| *byte == b',') {
             // A host could follow an `@`.
-            let length = item.iter().take_while(|byte| **byte != b'@').count();
-            found.extend(named_value(word, start..start + length).filter(|_| *is_list));
+            let secret = named_value(word, start..start + item.len(), &['@']);
+            found.extend(secret.filter(|_| *is_list));
             start += item.len() + 1;
         }
     }
     found
 }
 
-fn named_value(word: &str, item: Range<usize>) -> Option<Secret<'_>> {
+/// The value ends at the end of the `item`, or before one of `stops`.
+fn named_value<'a>(word: &'a str, item: Range<usize>, stops: &[char]) -> Option<Secret<'a>> {
     let mut rest = &word[item.clone()];
     for _ in 0..if rest.starts_with('-') { 2 } else { 1 } {
         let name = leading_name(rest);
@@ -98,8 +99,10 @@ fn named_value(word: &str, item: Range<usize>) -> Option<Secret<'_>> {
             return None;
         }
         if is_secret(Place::Command, name) {
-            let value = item.end - rest.len()..item.end;
-            return (!is_readable(name, rest)).then_some(Secret::named(name, value));
+            let start = item.end - rest.len();
+            let value = rest.split(stops).next()?;
+            return (!is_readable(name, value))
+                .then_some(Secret::named(name, start..start + value.len()));
         }
     }
     None
@@ -336,7 +339,7 @@ pub(crate) fn in_list<'a>(field: &str, words: &[&'a str]) -> Vec<Argument<'a>> {
 
     found.extend(in_client(words).into_iter().chain(in_mysql(words)));
     for (index, word) in words.iter().enumerate() {
-        if Characters::of(word).has_all("=") {
+        if memchr(b'=', word.as_bytes()).is_some() {
             found.extend(in_word(word).into_iter().map(|secret| (index, secret)));
         }
     }

@@ -106,7 +106,7 @@ fn is_listed(place: Place, name: &str) -> bool {
 }
 
 /// Every field name of every context is checked, and its last letters rule out most of them.
-fn may_have_secret_ending(name: &str) -> bool {
+pub(crate) fn may_have_secret_ending(name: &str) -> bool {
     let mut letters = name.bytes().rev().filter(|b| b.is_ascii_alphabetic() || !b.is_ascii());
     let mut next = || letters.next().unwrap_or_default().to_ascii_lowercase();
     let (last, middle, first) = (next(), next(), next());

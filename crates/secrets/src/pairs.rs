@@ -73,7 +73,8 @@ pub(crate) fn is_generated(value: &str) -> bool {
 
 /// Whether a string could be the label of a secret, depending on the value beside it.
 pub fn may_be_secret_label(label: &str) -> bool {
-    names::is_secret(Place::Command, label) || names::is_secret(Place::Body, label)
+    names::may_have_secret_ending(label)
+        && (names::is_secret(Place::Command, label) || names::is_secret(Place::Body, label))
 }
 
 /// A variable such as `TLS_SECRET` often holds a name, so its value must look generated.

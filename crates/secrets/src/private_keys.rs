@@ -16,6 +16,9 @@ const BEGIN: &str = "-----BEGIN ";
 /// The longest label of a PEM block that is read, such as `ENCRYPTED PRIVATE KEY`.
 const MAX_LABEL_BYTES: usize = 40;
 
+/// The shortest text with a key.
+pub(crate) const MIN_BYTES: usize = BEGIN.len() + "PRIVATE KEY-----".len() + "=-----END".len();
+
 static BEGIN_FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(BEGIN));
 
 /// `PRIVATE KEY` in Base64, from its first, second and third letter. Wherever the label starts, one
@@ -27,10 +30,6 @@ const ENCODED_LABELS: [(&str, usize); 3] =
 /// The ranges that hold the keys' own lines, without their labels.
 pub(crate) fn lines(text: &str) -> Vec<Range<usize>> {
     let mut lines = Vec::new();
-    if text.len() < BEGIN.len() + "PRIVATE KEY-----".len() + "=-----END".len() {
-        return lines;
-    }
-
     for at in BEGIN_FINDER.find_iter(text.as_bytes()) {
         lines.extend(lines_after_label(text, at + BEGIN.len(), "PRIVATE KEY"));
     }

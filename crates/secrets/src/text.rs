@@ -98,14 +98,14 @@ fn find_with<'a>(original: &'a str, characters: Characters<'_>) -> Vec<Secret<'a
     let text = &*plain;
 
     let mut found = Vec::new();
-    if text.len() >= MIN_TOKEN_BYTES {
-        for line in
-            private_keys::lines(text).into_iter().filter(|line| !is_mask(&text[line.clone()]))
-        {
+    if text.len() >= private_keys::MIN_BYTES {
+        let lines = private_keys::lines(text).into_iter();
+        for line in lines.filter(|line| !is_mask(&text[line.clone()])) {
             found.push(Secret::shaped(Kind::PrivateKey, line));
         }
-        for token in shapes::prefixed_tokens(text).filter(|token| !is_example(&text[token.clone()]))
-        {
+    }
+    if text.len() >= MIN_TOKEN_BYTES {
+        for token in shapes::prefixed_tokens(text).filter(|one| !is_example(&text[one.clone()])) {
             found.push(Secret::shaped(Kind::Token, token));
         }
     }
