@@ -36,7 +36,7 @@ pub struct SecretField {
 /// must have been limited.
 ///
 /// The name of a top-level field that `is_declared` is no evidence, but its content is searched.
-/// Nothing is searched within the `exempt` paths, which are field names joined by dots.
+/// Nothing is reported within the `exempt` paths, which are field names joined by dots.
 pub fn in_context(
     json: &str,
     is_declared: impl Fn(&str) -> bool,
@@ -65,6 +65,10 @@ enum Path<'a> {
 }
 
 impl Path<'_> {
+    fn top_level_name(&self) -> Option<&str> {
+        if let Self::Field(Self::Root, name) = self { Some(name) } else { None }
+    }
+
     fn names(&self) -> Vec<&str> {
         match self {
             Self::Root => Vec::new(),
@@ -169,17 +173,17 @@ impl Search<'_> {
         selects_secret: bool,
     ) {
         let fields = &self.fields[first..];
-        let is_declared = |path: &Path<'_>| matches!(path, Path::Field(Path::Root, name) if (self.is_declared)(name));
         let labels = LazyCell::new(|| {
             let strings = fields.iter().map(|field| (&*field.name, &*field.text));
-            pairs::labels(if is_declared(object) { "" } else { nearest }, strings)
+            let is_declared = object.top_level_name().is_some_and(self.is_declared);
+            pairs::labels(if is_declared { "" } else { nearest }, strings)
         });
 
         for Field { offset, name, text } in fields {
             let path = Path::Field(object, name);
             let is_named = is_secret(Place::Body, name)
                 && is_unmistakable(name, text)
-                && !is_declared(&path)
+                && !path.top_level_name().is_some_and(self.is_declared)
                 && !(selects_secret
                     && ends_with_any(name, &["secretkey"])
                     && is_resource_name(text));
@@ -288,7 +292,7 @@ impl Syntax {
         }
     }
 
-    /// The kind of a secret in a string. `is_named` says that its name or a neighbour gives it away.
+    /// The kind of a secret in a string. `is_named` is true if a name has given it away.
     #[inline(always)]
     fn kind_of(self, text: &str, is_named: bool) -> Option<Kind> {
         let characters = Characters::of(text);
