@@ -5,8 +5,8 @@ use std::time::Duration;
 /// The notifier's delays. They are a parameter so that tests need not wait for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Delays {
-    /// How often the logs, or another server's lease, are polled. An event wakes webhooks and chats
-    /// earlier.
+    /// How often the logs, or another server's lease, are polled. An event wakes webhooks earlier,
+    /// and chats unless events come in a flood.
     pub poll_interval: Duration,
     /// How long a digest reads events before it looks for other logs and sends what is due. A
     /// requester can keep its log from ever ending.

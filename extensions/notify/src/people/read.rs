@@ -48,6 +48,8 @@ pub(super) struct Reader<'a> {
     unread: VecDeque<(Namespace, Position)>,
     /// The logs whose last read found at least a page of events that may need no message.
     busy: HashSet<Namespace>,
+    /// How many events the last read has passed, in all logs.
+    passed_events: usize,
     pub(super) drafts: Drafts,
     /// The approvals whose rows may lack an event that was read.
     changed: HashSet<ApprovalKey>,
@@ -83,6 +85,7 @@ impl<'a> Reader<'a> {
             positions: HashMap::new(),
             unread: VecDeque::new(),
             busy: HashSet::new(),
+            passed_events: 0,
             drafts: Drafts::default(),
             changed: HashSet::new(),
             outdated: Vec::new(),
@@ -93,6 +96,7 @@ impl<'a> Reader<'a> {
 
     /// Brings the state up to date, and returns the time at which it is.
     pub(super) async fn read(&mut self, state: &mut State) -> Result<Instant, Error> {
+        self.passed_events = 0;
         self.read_logs(state).await?;
         if self.channel.tracks_messages() {
             self.notice_reload(state).await?;
@@ -109,6 +113,11 @@ impl<'a> Reader<'a> {
     /// Whether the next read would find events without waiting.
     pub(super) fn has_more(&self, state: &State) -> bool {
         !self.unread.is_empty() && !state.is_full()
+    }
+
+    /// Whether the last read has found at least a page of events.
+    pub(super) fn is_flooded(&self) -> bool {
+        self.passed_events >= usize::from(MAX_READ_SIZE)
     }
 
     pub(super) fn table_has_changed(&mut self) {
@@ -173,6 +182,7 @@ impl<'a> Reader<'a> {
             *kind != EventKind::Cancelled && !self.worker.endpoint.selects_kind(*kind)
         });
         let events = self.worker.store.skim_events(namespace, after, &unwanted).await?;
+        self.passed_events += events.len();
 
         for event in events.iter().filter(|event| event.state != approval::State::Pending) {
             state.end_request(event.approval_id, is_verdict(event.kind));
@@ -207,6 +217,7 @@ impl<'a> Reader<'a> {
             };
 
             self.add_page(state, &namespace, erasures, &page.events).await?;
+            self.passed_events += page.events.len();
             let end = page.events.last().map_or(page.start, LoggedEvent::position);
             self.positions.insert(namespace.clone(), end);
             let mut approvals = page.events.iter().filter_map(LoggedEvent::approval_event);

@@ -102,10 +102,12 @@ impl Run<'_> {
                 && !self.reader.has_more(&self.state)
             {
                 let next_poll = Instant::now() + worker.delays.poll_interval;
-                // Only chats are woken, because there can be an ntfy topic for every person.
+                // Only chats are woken, because there can be an ntfy topic for every person. In a
+                // flood they poll too, so that reading does not slow the gate.
+                let is_woken = channel.is_chat && !self.reader.is_flooded();
                 let namespaces = &worker.endpoint.namespaces;
                 tokio::select! {
-                    () = wake_ups.next(|log| namespaces.selects(log)), if channel.is_chat => {}
+                    () = wake_ups.next(|log| namespaces.selects(log)), if is_woken => {}
                     () = self.finish_background() => {}
                     () = sleep_until(deadline.map_or(next_poll, |time| time.min(next_poll))) => {}
                     () = worker.draining.cancelled() => {}

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 /// Each wake-up costs several statements, so the events of a busy log must share them.
 const WEBHOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A chat prepares a message for each request that is still pending at the end of a read, so
+/// A chat reads each request that is still pending at the end of a read in full, so
 /// frequent reads would slow a busy gate.
 const CHAT_INTERVAL: Duration = Duration::from_millis(200);
 
