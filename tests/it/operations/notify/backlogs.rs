@@ -20,9 +20,6 @@ use crate::{
 const DELAYS: Delays =
     Delays { max_read_duration: Duration::ZERO, batch_window: Duration::ZERO, ..SHORT_DELAYS };
 
-/// The backlog's 202 events take this many reads.
-const PAGES: usize = 4;
-
 /// A chat whose notifier is down. The namespace `noisy` has a pending `secret_write`, 100 withdrawn
 /// requests, and then a stop for `last-agent`.
 struct Backlog {
@@ -67,7 +64,7 @@ impl Backlog {
 }
 
 #[tokio::test]
-async fn stops_overtake_a_backlog_whose_pages_share_their_reads() {
+async fn stops_overtake_a_backlog_whose_withdrawn_requests_get_no_text() {
     let mut backlog = Backlog::new().await;
     for agent in ["first-agent", "second-agent"] {
         backlog.fixture.alice.in_namespace("other").stop("", agent).await.unwrap();
@@ -79,9 +76,9 @@ async fn stops_overtake_a_backlog_whose_pages_share_their_reads() {
         backlog.assert_next_message_has(agent).await;
     }
 
+    backlog.assert_next_message_has("w0").await;
     for label in ["history", "registered_names"] {
-        let reads = backlog.relay.runs_of(label);
-        assert!((1..=PAGES).contains(&reads), "{label} ran {reads} times");
+        assert_eq!(backlog.relay.runs_of(label), 1, "{label}");
     }
 }
 
