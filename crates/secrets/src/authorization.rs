@@ -7,9 +7,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use memchr::memmem::Finder;
 
 use crate::{
-    encoding::is_base64url,
+    encoding::{is_base64url, length_of},
     names::{ends_with_any, is_any},
-    shapes::length_of,
     values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits, is_random, is_stand_in},
 };
 

@@ -10,6 +10,11 @@ pub(crate) const COLOUR: char = '\x1b';
 /// The character that starts a colour code, and the ways to write it in source code.
 const ESCAPES: [&str; 5] = ["\x1b", "\\u001b", "\\x1b", "\\033", "\\e"];
 
+/// The number of leading bytes in a class, which must have only ASCII.
+pub(crate) fn length_of(text: &str, class: impl Fn(u8) -> bool) -> usize {
+    text.as_bytes().iter().position(|byte| !class(*byte)).unwrap_or(text.len())
+}
+
 /// A letter, a digit, `-` or `_`. The innermost loops call it, and a table is twice as fast.
 pub(crate) fn is_base64url(byte: u8) -> bool {
     static TABLE: [bool; 256] = {

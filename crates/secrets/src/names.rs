@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{encoding::is_base64url, shapes::length_of};
+use crate::encoding::{is_base64url, length_of};
 
 /// Where a name occurs. `token` is a credential in a query, but often names the target in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

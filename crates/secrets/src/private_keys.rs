@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use memchr::{memchr_iter, memmem::Finder};
 
 use crate::{
-    shapes::length_of,
+    encoding::length_of,
     values::{MIN_RANDOM_BYTES, has_both_cases},
 };
 

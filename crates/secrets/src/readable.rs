@@ -1,10 +1,7 @@
 //! The values that approvers read even under a secret's name, because they say what an operation
 //! acts on. Each form is exact, so that a password cannot have it by chance.
 
-use crate::{
-    names::{Place, is_any, is_name_char, is_secret, is_switch_name, letters},
-    values::is_mixed,
-};
+use crate::names::{Place, is_any, is_name_char, is_secret, is_switch_name, letters};
 
 const SWITCHES: [&str; 11] =
     ["", "0", "1", "disabled", "enabled", "false", "no", "off", "on", "true", "yes"];
@@ -52,7 +49,11 @@ fn is_whole_placeholder(value: &str) -> bool {
 fn is_identifier(word: &str) -> bool {
     word.chars().all(is_name_char)
         && word.starts_with(|c: char| !c.is_ascii_digit())
-        && !word.split(['.', '_', '-']).any(is_mixed)
+        && !word.split(['.', '_', '-']).any(|part| {
+            [char::is_ascii_lowercase, char::is_ascii_uppercase, char::is_ascii_digit]
+                .iter()
+                .all(|class| part.chars().any(|c| class(&c)))
+        })
 }
 
 /// `arn:PARTITION:SERVICE:REGION:ACCOUNT:RESOURCE`

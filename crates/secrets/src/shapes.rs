@@ -8,7 +8,7 @@ use memchr::memchr_iter;
 use serde_json::{Map, Value};
 
 use crate::{
-    encoding::{after_escape, is_base64url},
+    encoding::{after_escape, is_base64url, length_of},
     values::{MIN_RANDOM_BYTES, has_both_cases, has_letters_and_digits, is_mixed},
 };
 
@@ -110,11 +110,6 @@ fn long_words(text: &str, min_bytes: usize) -> impl Iterator<Item = Range<usize>
         rest = &rest[length..];
         Some(start..start + length)
     })
-}
-
-/// The number of leading bytes in a class, which must have only ASCII.
-pub(crate) fn length_of(text: &str, class: impl Fn(u8) -> bool) -> usize {
-    text.as_bytes().iter().position(|byte| !class(*byte)).unwrap_or(text.len())
 }
 
 /// JSON Web Tokens. Unlike the other shapes, one can also be a signed statement, such as a receipt.

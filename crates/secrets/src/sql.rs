@@ -5,8 +5,8 @@ use std::{ops::Range, sync::LazyLock};
 use memchr::{memchr_iter, memmem::Finder};
 
 use crate::{
+    encoding::length_of,
     names::is_any,
-    shapes::length_of,
     values::{has_letters_and_digits, is_inert, is_stand_in},
 };
 
