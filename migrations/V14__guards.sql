@@ -1,9 +1,9 @@
 -- The guards of approvals and events. They replace those of V1 and V12, with the same rules:
 --
---   check_change      a consumed approval never reopens, and no approval is extended
---   check_verdicts    a change needs its event, and APPROVED needs a quorum
---   check_approvals   the columns of an approval agree with its state
---   check_events      the log has no gaps, and no backdated or unknown events
+-- - check_change: A consumed approval never reopens, and no approval is extended.
+-- - check_verdicts: A change needs an event, and APPROVED needs a quorum.
+-- - check_approvals: The columns of an approval agree with its state.
+-- - check_events: The log has no gaps, and no backdated or unknown events.
 --
 -- The service checks these rules itself, in crates/core/src/approval. Without the triggers, an
 -- attacker who has the service's password could break them and leave no trace. An event must be

@@ -250,7 +250,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// What remains of the paths that start with this name or index.
+/// Selects the paths that start with this name or index, and removes that first step.
 fn paths_within<'p>(paths: &[&'p [String]], step: impl ToString) -> Vec<&'p [String]> {
     paths.iter().filter_map(|path| path.strip_prefix(&[step.to_string()])).collect()
 }

@@ -16,7 +16,7 @@ use crate::{
 /// The shortest token with a well-known prefix.
 const MIN_TOKEN_BYTES: usize = 20;
 
-/// What stands between a secret and its name, its user or its keyword.
+/// These characters separate a secret from a preceding name, user or keyword.
 const SEPARATORS: &str = " :=";
 
 /// What gives a secret away. It displays as a noun with its article.

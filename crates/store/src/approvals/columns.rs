@@ -380,16 +380,14 @@ pub(crate) static INSERT: LazyLock<String> =
 pub(crate) static UPDATE: LazyLock<String> =
     LazyLock::new(|| format!("WITH /* update_approvals() */ {}", checked_update(Arity::Many, 1)));
 
-/// What follows `INSERT` in a statement that inserts approvals. `first` is the number of its first
-/// parameter.
+/// Builds the SQL after `INSERT` for new approvals. Its parameters are numbered from `first`.
 pub(crate) fn insert_target(arity: Arity, first: usize) -> String {
     let columns = names("", inserted());
     let values = arity.select_list(first, inserted().map(|column| column.sql_type));
     format!("INTO approval_authority.approvals ({columns})\nSELECT {values}")
 }
 
-/// What follows `WITH` in a statement that updates approvals. `first` is the number of its first
-/// parameter.
+/// Builds the SQL after `WITH` for changed approvals. Its parameters are numbered from `first`.
 ///
 /// It fails unless every approval still has the version that was read. Plain SQL cannot raise an
 /// error, so it casts the message to an integer.

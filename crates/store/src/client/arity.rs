@@ -28,7 +28,7 @@ impl Arity {
             Self::One => format!("${number}::{sql_type}"),
             Self::Many => format!("unnest(${number}::{sql_type}[])"),
         });
-        Vec::from_iter(each).join(", ")
+        each.collect::<Vec<_>>().join(", ")
     }
 
     /// An expression for the number of rows, given a parameter that has a value for each.

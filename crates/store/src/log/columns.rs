@@ -147,7 +147,7 @@ fn sparse<'a, T: ToSql + Send + Sync + 'a>(
 pub(crate) static APPEND: LazyLock<String> =
     LazyLock::new(|| format!("INSERT /* append_events() */ {}", append_target(Arity::Many)));
 
-/// What follows `INSERT` in a statement that appends events. Its parameters begin at `$1`.
+/// Builds the SQL after `INSERT` for new events. Its parameters are numbered from 1.
 pub(crate) fn append_target(arity: Arity) -> String {
     let names = column(COLUMNS, |column| column.name).join(", ");
     let values = arity.select_list(1, COLUMNS.iter().map(|column| column.sql_type));

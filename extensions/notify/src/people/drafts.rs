@@ -1,4 +1,4 @@
-//! What a digest will say about each unsent request.
+//! Keeps a draft of each unsent request for the next digest.
 //!
 //! A text costs several reads, and on a busy log most requests are decided before a message is due.
 //! So a draft keeps its event, and gets a text only for a digest, or to save memory.

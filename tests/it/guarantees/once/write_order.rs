@@ -63,8 +63,8 @@ async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Serv
     before_batch(service);
     service.require(refund).await.unwrap();
 
-    // One batch closes an expired request and records its successor. With two events, it writes
-    // each table separately.
+    // One batch closes an expired request and records a new one. A batch with two events writes
+    // each table in a separate statement.
     before_batch(service);
     service.pending().await;
     service.database.set_clock_offset("400 days").await;
