@@ -106,6 +106,7 @@ fn field_with_an_ambiguous_name_or_a_stand_in_is_not_refused() {
     for name in ["token", "key", "secret", "page_token", "password_digest", "resetPassword"] {
         assert_eq!(refused(&json!({ name: "hunter2" })), [""; 0], "{name}");
     }
+
     for value in [
         "",
         "true",
@@ -128,6 +129,7 @@ fn field_with_an_ambiguous_name_or_a_stand_in_is_not_refused() {
     ] {
         assert_eq!(refused(&json!({ "password": value })), [""; 0], "{value}");
     }
+
     let selector = json!({ "existingSecretKey": "db-password", "password": { "length": "20" } });
     assert_eq!(refused(&selector), [""; 0]);
 }
@@ -167,6 +169,7 @@ fn hosts_and_text_that_could_run_stay_visible() {
     ] {
         assert_eq!(hidden(text, Encoding::Percent), expected);
     }
+
     for text in [
         "postgres://a:$(reboot)@db",
         "https://prod.example/a:b@staging.example",

@@ -16,15 +16,15 @@ use tokio_postgres::{
 };
 
 use crate::client::{
-    arity::{Arity, ColumnValues},
-    rows::{Array, column, milliseconds},
+    arity::Arity,
+    rows::{Array, array, column, milliseconds},
     write::Write,
 };
 
 /// Turns a function of one approval into a function that builds the column for all approvals.
 macro_rules! each {
-    ($value:expr) => {
-        |approvals| array(approvals, $value)
+    (|$approval:ident| $value:expr) => {
+        |approvals| array(approvals, |&$approval| $value)
     };
 }
 
@@ -245,13 +245,6 @@ impl Column {
     }
 }
 
-fn array<'a, A, T: ToSql + Send + Sync + 'a>(
-    approvals: &[&'a A],
-    value: fn(&'a A) -> T,
-) -> Array<'a> {
-    Box::new(ColumnValues(column(approvals, |approval| value(approval))))
-}
-
 /// Null if there are none.
 pub(crate) fn claimed_names(names: &ClaimedNames) -> Option<Json<&ClaimedNames>> {
     if names.is_empty() { None } else { Some(Json(names)) }
@@ -456,7 +449,7 @@ pub(crate) fn update<'a>(
     let mut arrays = vec![
         array(&approvals, |approval| approval.request.namespace.as_str()),
         array(&approvals, |approval| approval.request.id),
-        Box::new(ColumnValues(column(changed, |(version_read, _)| version_read.cast_signed()))),
+        array(changed, |(version_read, _)| version_read.cast_signed()),
     ];
     arrays.extend(COLUMNS.iter().filter_map(|column| match column.values {
         Values::Request(_) => None,

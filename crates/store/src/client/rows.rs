@@ -116,9 +116,9 @@ pub(crate) fn sparse_column<'a, R, T>(
 pub(crate) type Array<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
 /// Like [`column()`], for a list of columns with different types.
-pub(crate) fn array<'a, R, T: ToSql + Send + Sync + 'a>(
-    rows: &'a [R],
-    value: impl Fn(&'a R) -> T,
+pub(crate) fn array<'a, 'r, R, T: ToSql + Send + Sync + 'a>(
+    rows: &'r [R],
+    value: impl Fn(&'r R) -> T,
 ) -> Array<'a> {
     Box::new(ColumnValues(column(rows, value)))
 }

@@ -143,8 +143,7 @@ impl Sender {
 
     async fn remind(&self, draft: &Draft, parent: &MessageAddress, backoff: Backoff) -> Attempt {
         let logged = draft.source.read(&self.worker.store).await?;
-        let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-        let message = Message::reminder(&self.worker.texts(&[(event, &logged)]).await?.remove(0));
+        let message = Message::reminder(&self.worker.text(&logged).await?);
 
         let reply = self.channel.post(Place::Broadcast(parent), &message, backoff).await?;
         // The request's message is deleted, locked, or in the endpoint's former channel.

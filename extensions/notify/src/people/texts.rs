@@ -82,6 +82,12 @@ impl EndpointWorker {
         Ok(texts)
     }
 
+    /// Like [`Self::texts`], for one event.
+    pub(super) async fn text(&self, logged: &LoggedEvent) -> Result<RequestText, Error> {
+        let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+        Ok(self.texts(&[(event, logged)]).await?.remove(0))
+    }
+
     /// A request's own message, as it is after an event.
     pub(super) async fn own_message(
         &self,
@@ -95,8 +101,7 @@ impl EndpointWorker {
             return Ok(Message::direct(event, &logged.annotations, &policy, public_url));
         }
 
-        let text = self.texts(&[(event, logged)]).await?.remove(0);
-        Ok(Message::of_current_state(text, event, self.has_review_button))
+        Ok(Message::of_current_state(self.text(logged).await?, event, self.has_review_button))
     }
 
     /// Like [`Self::texts`], for follow-ups.
