@@ -169,6 +169,12 @@ impl People {
     /// Groups actors by person, and returns the actor indices of each group. It can compare all
     /// pairs, so pass only about as many people as a quorum has.
     pub fn persons<'a>(&self, actors: impl IntoIterator<Item = &'a Actor>) -> Vec<Vec<usize>> {
+        let actors: Vec<&Actor> = actors.into_iter().collect();
+        // Most requests need one approver, whose names then need not be looked up.
+        if actors.len() == 1 {
+            return vec![vec![0]];
+        }
+
         let actors: Vec<ResolvedActor> = actors.into_iter().map(|one| self.resolve(one)).collect();
         let mut persons: Vec<Vec<usize>> = Vec::new();
         for (index, actor) in actors.iter().enumerate() {
@@ -233,6 +239,10 @@ impl People {
         claimed: &ClaimedNames,
         addresses: &[String],
     ) -> Vec<&Person> {
+        if self.listed.is_empty() {
+            return Vec::new();
+        }
+
         let keys = names.iter().chain(addresses).cloned();
         self.candidates(keys.chain(claimed.patterns().map(|pattern| pattern.local)))
             .map(|(_, person)| person)
