@@ -19,6 +19,7 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_display::quorum::reader_can_approve;
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_policy::title::{Description, Style};
 use approval_store::approvals::facts::{Facts, FactsQuery};
@@ -369,6 +370,30 @@ impl<'a> Reader<'a> {
         approval: &ApprovalView,
         description: &Description<'_>,
     ) -> proto::Approval {
+        let mut summary = self.without_approvers(approval, description);
+        self.add_approvers_if_listable(&mut summary, approval);
+        summary
+    }
+
+    /// Like [`Self::described`], for a row of a list. A row names the possible approvers only if
+    /// the caller is none of them, and finding them compares every named approver.
+    pub fn row_summary(
+        &self,
+        approval: &ApprovalView,
+        description: &Description<'_>,
+    ) -> proto::Approval {
+        let mut summary = self.without_approvers(approval, description);
+        if !reader_can_approve(&summary) {
+            self.add_approvers_if_listable(&mut summary, approval);
+        }
+        summary
+    }
+
+    fn without_approvers(
+        &self,
+        approval: &ApprovalView,
+        description: &Description<'_>,
+    ) -> proto::Approval {
         let policy = self.caller.policy();
         let operation = &approval.request.operation;
         let mut summary = convert::described(approval, &approval.annotations, policy, description);
@@ -417,11 +442,6 @@ impl<'a> Reader<'a> {
             compared: self.compared.as_deref(),
         };
         add_notices(&mut summary, approval, &background, policy);
-
-        // An agent that knew the approvers' names could press them for an approval.
-        if self.may_list(approval) {
-            self.add_possible_approvers(&mut summary, approval);
-        }
         summary
     }
 

@@ -26,6 +26,17 @@ impl Reader<'_> {
         }
     }
 
+    /// An agent that knew the approvers' names could press them for an approval.
+    pub(super) fn add_approvers_if_listable(
+        &self,
+        summary: &mut proto::Approval,
+        approval: &Approval,
+    ) {
+        if self.may_list(approval) {
+            self.add_possible_approvers(summary, approval);
+        }
+    }
+
     fn possible_approvers(&self, approval: &Approval) -> Option<PossibleApprovers> {
         let missing = approval.missing(&self.people_for(approval));
         if missing.people == missing.of_groups {

@@ -175,7 +175,7 @@ fn describe<'a>(approval: &'a ApprovalView, reader: &Reader<'_>) -> Described<'a
     let policy = reader.caller().policy();
     let operation = &approval.request.operation;
     let description = policy.describe(operation);
-    let summary = as_of(reader.now(), reader.described(approval, &description), approval);
+    let summary = as_of(reader.now(), reader.row_summary(approval, &description), approval);
     let buttons = Buttons::of(reader, approval, &summary);
     let rule = presentation(&policy.display_rule(operation));
 
