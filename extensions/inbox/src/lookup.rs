@@ -125,8 +125,16 @@ impl Inbox {
         unlisted.retain(|one| !one.has_expired(*now));
         sort_by_urgency(&mut pending, caller);
 
-        let peers = self.service.peers(caller, namespace, &pending, unlisted, *now).await?;
-        let mut rows = self.rows(user, &pending).await?;
+        // Not `try_join!`, which would abandon a statement on its connection.
+        let (reader, peers) = tokio::join!(
+            self.service.reader_with_stops(caller, namespace, &pending),
+            self.service.peers(caller, namespace, &pending, unlisted, *now),
+        );
+        let (reader, peers) = (reader?, peers?);
+        // Either read can have ended long before the other.
+        caller.check_again()?;
+
+        let mut rows = Row::list(&pending, &reader);
         flag_outliers(&mut rows, &peers);
         Ok(rows)
     }

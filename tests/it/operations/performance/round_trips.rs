@@ -52,14 +52,14 @@ const CALLS: &[(Rpc, &str, &str, usize)] = &[
 /// approver in all namespaces, and Noor only in a subtree. A list of pending requests takes two
 /// fewer if nothing like them was approved in the last hour.
 const PAGES: &[(&str, &str, &str, usize)] = &[
-    ("/", "maria", "/", 8),
-    ("/", "noor", "/", 8),
-    ("/approvals/{id}", "maria", "/approvals/{first}", 9),
-    ("/approvals/{id}", "maria", "/approvals/{repeated}", 10),
-    ("/approvals/{id}", "noor", "/approvals/{repeated}", 11),
+    ("/", "maria", "/", 7),
+    ("/", "noor", "/", 7),
+    ("/approvals/{id}", "maria", "/approvals/{first}", 8),
+    ("/approvals/{id}", "maria", "/approvals/{repeated}", 9),
+    ("/approvals/{id}", "noor", "/approvals/{repeated}", 10),
     ("/approvals/{id}/receipt", "maria", "/approvals/{used}/receipt", 13),
-    ("/review", "maria", "/review?approval={first}&approval={repeated}", 12),
-    ("/decided", "maria", "/decided?approval={first}&approval={repeated}", 10),
+    ("/review", "maria", "/review?approval={first}&approval={repeated}", 11),
+    ("/decided", "maria", "/decided?approval={first}&approval={repeated}", 9),
     ("/history", "maria", "/history", 4),
     ("/history", "noor", "/history", 5),
     ("/history.csv", "maria", "/history.csv", 4),
