@@ -10,10 +10,7 @@ use approval_api::{
 use approval_core::approval::{
     Approval, OperationResult, PartialApproval, Verdict, people::ClaimedNames, series::SeriesHash,
 };
-use tokio_postgres::{
-    Statement,
-    types::{Json, ToSql},
-};
+use tokio_postgres::{Statement, types::Json};
 
 use crate::client::{
     arity::Arity,
