@@ -1,7 +1,7 @@
 //! The deployment that we recommend carries a platform: two servers with the chart's memory, behind
 //! each example of a balancer, with PostgreSQL 2 ms away. One principal serves 500 tenants.
 //!
-//! With `--nocapture`, it prints the figures of `docs/reference/performance.md`.
+//! With `--nocapture`, it prints how long calls take and streams need to recover.
 
 use std::{
     collections::BTreeSet,
