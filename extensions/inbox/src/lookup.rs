@@ -130,8 +130,9 @@ impl Inbox {
             self.service.reader_with_stops(caller, namespace, &pending),
             self.service.peers(caller, namespace, &pending, unlisted, *now),
         );
-        let (reader, peers) = (reader?, peers?);
-        // Either read can have ended long before the other.
+        let reader = reader?;
+        let peers = peers?;
+        // The caller's permissions may have changed during the slower read.
         caller.check_again()?;
 
         let mut rows = Row::list(&pending, &reader);

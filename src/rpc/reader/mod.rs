@@ -375,8 +375,8 @@ impl<'a> Reader<'a> {
         summary
     }
 
-    /// Like [`Self::described`], for a row of a list. A row names the possible approvers only if
-    /// the caller is none of them, and finding them compares every named approver.
+    /// Like [`Self::described`], for a row of a list. It has the possible approvers only if the
+    /// caller cannot approve, because only then does a row show them, and they are slow to find.
     pub fn row_summary(
         &self,
         approval: &ApprovalView,
