@@ -1,12 +1,12 @@
-//! Compares each lookup in the index with a scan of all people.
+//! Checks the rules about names with odd ones, and compares each lookup in the index with a scan.
 
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
 use super::*;
-use crate::approval::people::target::Target;
+use crate::approval::people::{filter::PersonFilter, target::Target};
 
 /// Few parts, so that names often collide in one form or another.
-const PARTS: [&str; 24] = [
+const PARTS: [&str; 30] = [
     "sam",
     "Sam",
     "ｓａｍ",
@@ -31,6 +31,12 @@ const PARTS: [&str; 24] = [
     " <",
     ">",
     " (",
+    "'",
+    "\"",
+    "\\",
+    "_",
+    "%40",
+    "#EXT#",
 ];
 
 fn text() -> impl Strategy<Value = String> {
@@ -106,6 +112,21 @@ proptest! {
 
             let scanned = Target::written(&name).with_names_of(people.listed.iter());
             prop_assert_eq!(Target::new(&name, &people), scanned);
+        }
+    }
+
+    /// Otherwise a person could approve a request that was made for them, or escape their stop.
+    #[test]
+    fn every_name_of_an_actor_means_that_actor(actor in actor()) {
+        let people = People::default();
+        let names = actor.all_names().filter(|name| name.contains(char::is_alphanumeric));
+        for name in names.filter_map(|name| OnBehalfOf::parse(name).ok()) {
+            for text in [name.to_string(), format!("agent of {name} (via chat)")] {
+                let text = OnBehalfOf::parse(text).unwrap();
+                prop_assert!(people.mentions(&text, &actor), "{text:?}");
+            }
+            prop_assert!(Target::new(&name, &people).reaches(&actor, None), "{name:?}");
+            prop_assert!(PersonFilter::new(&name, &people).matches(name.as_str()), "{name:?}");
         }
     }
 

@@ -81,8 +81,12 @@ impl Pattern {
     fn domain_after<'t>(&self, text: &'t str) -> Option<&'t str> {
         let (tag, rest) = text.split_once('@')?;
         let is_ignored = self.ignores_tags && tag.starts_with('+') && !tag.contains(' ');
-        let mut words = rest.split(|c: char| !(c.is_alphanumeric() || ".-".contains(c)));
-        let domain = words.next()?.trim_end_matches('.');
+
+        // Its own domain can have characters that would end any other, as in `sam@corp_hq`.
+        let own = self.domain.as_deref().filter(|own| rest.starts_with(own)).unwrap_or_default();
+        let mut words =
+            rest[own.len()..].split(|c: char| !(c.is_alphanumeric() || ".-".contains(c)));
+        let domain = &rest[..own.len() + words.next()?.trim_end_matches('.').len()];
         ((tag.is_empty() || is_ignored) && !domain.is_empty()).then_some(domain)
     }
 }

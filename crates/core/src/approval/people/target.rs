@@ -174,7 +174,7 @@ mod tests {
     fn stop_matches_only_its_target() {
         let prod = "corp:spiffe://x.example/ns/prod/sa/default";
         // A stop, the requesters that it matches, and those that it does not.
-        let table: [(&str, &[&str], &[&str]); 10] = [
+        let table: [(&str, &[&str], &[&str]); 11] = [
             (
                 "system:serviceaccount:prod:agent-7",
                 &[
@@ -252,6 +252,7 @@ mod tests {
                     "sam:kim",
                 ],
             ),
+            ("sam@corp_hq", &["for sam@corp_hq"], &["sam@corp", "for sam@corp_hq2"]),
             ("@sam", &["sam", "tokens:sam"], &["kim@sam"]),
             ("sam.jones", &["sam.jones", "tokens:sam.jones"], &["sam", "tokens:sam", "jones"]),
             (
