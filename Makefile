@@ -7,6 +7,9 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 target := $(or $(CARGO_TARGET_DIR),target)
 debug := $(target)/debug
 
+# For tests that compute for minutes. Debug assertions and overflow checks stay on. One code unit compiles fastest: see Cargo.toml.
+optimised := CARGO_PROFILE_DEV_OPT_LEVEL=2 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 CARGO_INCREMENTAL=0
+
 PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)
 
 # Cheap ones first.
@@ -65,12 +68,11 @@ agent-test: linker ## run the tests that need large downloads: CrewAI, smolagent
 	scripts/test all large_agents_are_gated
 
 deep-models: linker ## run the model checks at their full depth
-	DEEP_MODELS=1 cargo test --locked --config=profile.dev.package.approval-core.opt-level=1 \
-		--package approval-core --lib model_tests -- --include-ignored
+	DEEP_MODELS=1 $(optimised) cargo test --locked --package approval-core --lib model_tests -- --include-ignored
 
 fuzz: linker ## run the fuzz tests at depth, CASES=25000; SEED=NUMBER repeats a run
 	export PROPTEST_CASES=$(or $(CASES),25000) PROPTEST_RNG_SEED=$(or $(SEED),$$(date +%s)); \
-	export CARGO_PROFILE_DEV_OPT_LEVEL=1; \
+	export $(optimised); \
 	cargo test --locked --workspace --lib --no-fail-fast -- fuzz_tests --include-ignored && \
 	cargo test --locked --package approval-shell -- --include-ignored || \
 	{ echo "to repeat this run: make fuzz CASES=$$PROPTEST_CASES SEED=$$PROPTEST_RNG_SEED" >&2; exit 1; }
