@@ -146,3 +146,53 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{mutate, mutations, run};
+    use http::Request;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn reserved_path_is_never_forwarded_and_names_its_request() {
+        let valid = "/_approvals/acme/01890000-0000-7000-8000-00000000000a?wait=30";
+        run("status URLs", &["read", "rejected", "forwarded"], mutations(), |mutations| {
+            let Ok(target) = PathAndQuery::try_from(mutate(valid.as_bytes(), &mutations)) else {
+                return Ok("no target");
+            };
+
+            let parsed = StatusQuery::parse(&Method::GET, &target);
+
+            prop_assert_eq!(parsed.is_some(), target.path().starts_with("/_approvals/"));
+            let Some(parsed) = parsed else { return Ok("forwarded") };
+            let Ok(StatusQuery { namespace, id, wait }) = parsed else { return Ok("rejected") };
+            let path = format!("/_approvals/{namespace}/{id}");
+            prop_assert!(
+                target.path().replace('-', "").eq_ignore_ascii_case(&path.replace('-', ""))
+            );
+            prop_assert!(wait <= MAX_STATUS_WAIT);
+            Ok("read")
+        });
+    }
+
+    #[test]
+    fn forged_host_adds_no_path_and_nothing_that_a_shell_runs() {
+        run("forwarded hosts", &["used", "ignored"], mutations(), |mutations| {
+            let host = mutate(b"shop.test:8443, lb", &mutations);
+            let Ok(request) = Request::get("/").header(FORWARDED_HOST, host).body(()) else {
+                return Ok("no header");
+            };
+
+            let prefix = url_prefix(&request.into_parts().0, true);
+
+            let Some(host) = prefix.strip_circumfix("https://", RESERVED_PATH) else {
+                prop_assert_eq!(prefix, "");
+                return Ok("ignored");
+            };
+            prop_assert!(!host.contains(|c| " \t/\\@?#;|&`$'\"<>(){}*!".contains(c)), "{host}");
+            Ok("used")
+        });
+    }
+}

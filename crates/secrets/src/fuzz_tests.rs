@@ -189,3 +189,76 @@ fn added_label_conceals_no_value() {
         Ok(if hidden.is_empty() { "visible" } else { "hidden" })
     });
 }
+
+/// A word that the rules for commands look for, or several of them run together.
+fn word() -> impl Strategy<Value = String> {
+    let pieces = [
+        "curl",
+        "mysql",
+        "/bin/psql",
+        "docker",
+        "login",
+        "sudo",
+        "&&",
+        "--",
+        "-u",
+        "-p",
+        "-H",
+        "--user=",
+        "--header=",
+        "--token",
+        "--password",
+        "--env=",
+        "DB_PASSWORD",
+        "=",
+        " = ",
+        ",",
+        "X-Api-Key: ",
+        "https://a/?",
+        "token=",
+        "sam:",
+        "Tr0ub4dor3xK9mQ2vL",
+        "\"",
+        "'",
+        "é",
+    ];
+    prop_oneof![4 => vec(select(pieces.to_vec()), 1..4).prop_map(|all| all.concat()), 1 => text()]
+}
+
+/// The hook and the proxy cut a word at these ranges.
+#[test]
+fn secret_of_a_command_is_part_of_its_word() {
+    run("words", &["found", "none"], vec(word(), 0..6), |words| {
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+
+        let mut found = commands::in_options(&words);
+        found.extend(commands::in_client(&words).into_iter().chain(commands::in_mysql(&words)));
+        prop_assert!(found.iter().all(|(at, _)| *at > 0), "the program is hidden");
+        for (at, word) in words.iter().enumerate() {
+            let within = [commands::in_text, commands::in_urls_and_headers, commands::in_word];
+            let secrets = within.into_iter().flat_map(|find| find(word));
+            found.extend(secrets.chain(commands::in_setting(word, true)).map(|one| (at, one)));
+        }
+
+        prop_assert!(found.iter().all(|(at, one)| words[*at].get(one.range.clone()).is_some()));
+        Ok(if found.is_empty() { "none" } else { "found" })
+    });
+}
+
+#[test]
+fn password_of_a_client_is_found_whatever_follows_it() {
+    run("commands", &["found"], vec(word(), 0..6), |rest| {
+        let start = ["curl", "-u", "sam:Tr0ub4dor3"].map(str::to_owned);
+        let words = [&start[..], &rest].concat();
+        let list = json!({ "command": words }).to_string();
+        let script = json!({ "command": words.join(" ") }).to_string();
+
+        for context in [&list, &script] {
+            prop_assert!(!in_context(context, |_| false, &[]).is_empty(), "{context}");
+        }
+        let hidden = &in_json(&list, &FieldRules::default())[2].hidden;
+        let password = "sam:".len()..start[2].len();
+        prop_assert!(matches!(hidden, Hidden::Parts(parts) if *parts == [password]), "{list}");
+        Ok("found")
+    });
+}

@@ -168,3 +168,50 @@ impl<'a> Json<'a> {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{json, mutate_text, mutations, run};
+    use proptest::prelude::*;
+    use serde_json::Value;
+
+    use super::Json;
+
+    /// Whether both have the same strings at the same paths, and each range holds its string.
+    fn agrees(read: &Json<'_>, value: &Value, text: &str) -> bool {
+        match (read, value) {
+            (Json::String(range, content), Value::String(expected)) => {
+                let written = serde_json::from_str::<String>(&text[range.clone()]);
+                content == expected && written.is_ok_and(|written| written == *expected)
+            }
+            (Json::List(items), Value::Array(expected)) => {
+                let item = |at: usize| items.get(at).unwrap_or(&Json::Other);
+                items.len() <= expected.len()
+                    && expected.iter().enumerate().all(|(at, one)| agrees(item(at), one, text))
+            }
+            (Json::Object(fields), Value::Object(expected)) => {
+                fields.len() == expected.len()
+                    && fields.iter().all(|(name, field)| {
+                        expected.get(&**name).is_some_and(|one| agrees(field, one, text))
+                    })
+            }
+            (Json::Other, Value::Null | Value::Bool(_) | Value::Number(_)) => true,
+            _ => false,
+        }
+    }
+
+    #[test]
+    fn reader_finds_the_same_strings_as_serde_json() {
+        let cases = (json(), any::<bool>(), mutations());
+        run("JSON texts", &["read", "invalid"], cases, |(value, is_indented, mutations)| {
+            let text = if is_indented { format!("{value:#}") } else { value.to_string() };
+            let text = mutate_text(&text, &mutations);
+            let Ok(value) = approval_api::json::parse(text.as_bytes()) else {
+                return Ok("invalid");
+            };
+
+            prop_assert!(agrees(&Json::parse(&text), &value, &text), "{text}");
+            Ok("read")
+        });
+    }
+}

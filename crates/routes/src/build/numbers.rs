@@ -74,3 +74,36 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::run;
+    use proptest::prelude::*;
+
+    use super::decimal;
+
+    /// A limit in a policy must compare the amount that the backend will read.
+    #[test]
+    fn decimal_keeps_its_exact_value() {
+        let texts = prop_oneof![
+            "-?[0-9]{1,18}(\\.[0-9]{1,18})?",
+            "-?[019]{1,3}\\.0{0,330}[19]?0{0,3}",
+            "[-+. 01e9x]{0,6}",
+        ];
+        run("decimals", &["number", "text"], texts, |text| {
+            let Some(number) = decimal(&text) else { return Ok("text") };
+
+            // Rust prints the fewest digits that identify a double, and no exponent.
+            let printed = number.as_f64().unwrap().to_string();
+            let rest = text.strip_prefix(&printed);
+            let padding =
+                if printed.contains('.') { rest } else { rest.map(|r| r.trim_start_matches('.')) };
+            prop_assert!(
+                padding.is_some_and(|zeros| zeros.bytes().all(|b| b == b'0')),
+                "{printed}"
+            );
+            prop_assert_eq!(text.parse().ok(), number.as_f64());
+            Ok("number")
+        });
+    }
+}

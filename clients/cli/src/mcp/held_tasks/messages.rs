@@ -122,3 +122,69 @@ mod tests {
         );
     }
 }
+
+#[cfg(test)]
+mod fuzz_tests {
+    use approval_fuzz::{few_mutations, json, mutate, run};
+    use proptest::{prelude::*, sample::select};
+    use serde_json::json;
+
+    use super::*;
+
+    /// The tool must get the call that was approved.
+    #[test]
+    fn forwarded_call_keeps_its_name_and_arguments() {
+        run(
+            "held calls",
+            &["kept", "invalid"],
+            (json(), few_mutations()),
+            |(arguments, mutations)| {
+                let meta = json!({ "progressToken": 1, "io.modelcontextprotocol/a": 2, "b": 3 });
+                let call =
+                    json!({ "params": { "name": "pay", "arguments": arguments, "_meta": meta } });
+                let line = mutate(call.to_string().as_bytes(), &mutations);
+                let (Ok(mut sent), Some(kept)) = (json::parse(&line), ServerCall::of(&line)) else {
+                    return Ok("invalid");
+                };
+
+                sent["params"]["_meta"].as_object_mut().unwrap().remove("progressToken");
+                prop_assert_eq!(&json::parse(kept.params.as_bytes()).unwrap(), &sent["params"]);
+                let about_task = json::parse(kept.task_params("\"").as_bytes()).unwrap();
+                prop_assert_eq!(&about_task["taskId"], "\"");
+                Ok("kept")
+            },
+        );
+    }
+
+    #[test]
+    fn task_ends_with_a_result_only_if_the_server_sent_it() {
+        let kind = select(&["complete", "input_required", "task"][..]);
+        let cases = (select(&["result", "error"][..]), kind, json(), few_mutations());
+        let wanted = ["result", "error", "no result"];
+        run("responses", &wanted, cases, |(field, kind, content, mutations)| {
+            let response = json!({ "id": 1, field: { "resultType": kind, "content": content } });
+            let line = mutate(response.to_string().as_bytes(), &mutations);
+
+            let ending = call_ending(Some(&line));
+
+            let Ok(mut sent) = json::parse(&line) else { return Ok("invalid") };
+            let (kept, field) = match ending {
+                Ending::Result(result) => {
+                    prop_assert!(
+                        !["input_required", "task"]
+                            .contains(&sent["result"]["resultType"].as_str().unwrap_or(""))
+                    );
+                    sent["result"]["resultType"] = "complete".into();
+                    (result, "result")
+                }
+                Ending::Error(error) => (error, "error"),
+                Ending::ToolError(_) | Ending::Cancelled(_) => {
+                    prop_assert!(!mutations.is_empty() || field == "result" && kind != "complete");
+                    return Ok("no result");
+                }
+            };
+            prop_assert_eq!(&json::parse(kept.get().as_bytes()).unwrap(), &sent[field]);
+            Ok(field)
+        });
+    }
+}
