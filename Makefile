@@ -7,7 +7,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 target := $(or $(CARGO_TARGET_DIR),target)
 debug := $(target)/debug
 
-# For tests that compute for minutes. Debug assertions and overflow checks stay on. One code unit compiles fastest: see Cargo.toml.
+# For tests that compute for minutes. Debug assertions and overflow checks stay on. Cargo.toml explains the single codegen unit.
 optimised := CARGO_PROFILE_DEV_OPT_LEVEL=2 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 CARGO_INCREMENTAL=0
 
 PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)

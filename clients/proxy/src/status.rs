@@ -169,9 +169,9 @@ mod fuzz_tests {
             let Some(parsed) = parsed else { return Ok("forwarded") };
             let Ok(StatusQuery { namespace, id, wait }) = parsed else { return Ok("rejected") };
             let path = format!("/_approvals/{namespace}/{id}");
-            prop_assert!(
-                target.path().replace('-', "").eq_ignore_ascii_case(&path.replace('-', ""))
-            );
+            // A UUID can also be written in upper case, without dashes, or in braces.
+            let normalize = |path: &str| path.replace(['-', '{', '}'], "").to_ascii_lowercase();
+            prop_assert_eq!(normalize(target.path()), normalize(&path));
             prop_assert!(wait <= MAX_STATUS_WAIT);
             Ok("read")
         });

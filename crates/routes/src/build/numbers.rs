@@ -68,7 +68,9 @@ mod tests {
             ("0.000", true),
         ] {
             let list = format!("[{written}]");
+
             let value = shown(&json::Tree::new(json::written(list.as_bytes()).unwrap()));
+
             assert_eq!(value[0].is_number(), is_number, "{written}: {value}");
             assert!(is_number || value[0] == written, "{written}: {value}");
         }

@@ -134,26 +134,22 @@ mod fuzz_tests {
     /// The tool must get the call that was approved.
     #[test]
     fn forwarded_call_keeps_its_name_and_arguments() {
-        run(
-            "held calls",
-            &["kept", "invalid"],
-            (json(), few_mutations()),
-            |(arguments, mutations)| {
-                let meta = json!({ "progressToken": 1, "io.modelcontextprotocol/a": 2, "b": 3 });
-                let call =
-                    json!({ "params": { "name": "pay", "arguments": arguments, "_meta": meta } });
-                let line = mutate(call.to_string().as_bytes(), &mutations);
-                let (Ok(mut sent), Some(kept)) = (json::parse(&line), ServerCall::of(&line)) else {
-                    return Ok("invalid");
-                };
+        let cases = (json(), few_mutations());
+        run("held calls", &["kept", "invalid"], cases, |(arguments, mutations)| {
+            let meta = json!({ "progressToken": 1, "io.modelcontextprotocol/a": 2, "b": 3 });
+            let call =
+                json!({ "params": { "name": "pay", "arguments": arguments, "_meta": meta } });
+            let line = mutate(call.to_string().as_bytes(), &mutations);
+            let (Ok(mut sent), Some(kept)) = (json::parse(&line), ServerCall::of(&line)) else {
+                return Ok("invalid");
+            };
 
-                sent["params"]["_meta"].as_object_mut().unwrap().remove("progressToken");
-                prop_assert_eq!(&json::parse(kept.params.as_bytes()).unwrap(), &sent["params"]);
-                let about_task = json::parse(kept.task_params("\"").as_bytes()).unwrap();
-                prop_assert_eq!(&about_task["taskId"], "\"");
-                Ok("kept")
-            },
-        );
+            sent["params"]["_meta"].as_object_mut().unwrap().remove("progressToken");
+            prop_assert_eq!(&json::parse(kept.params.as_bytes()).unwrap(), &sent["params"]);
+            let about_task = json::parse(kept.task_params("\"").as_bytes()).unwrap();
+            prop_assert_eq!(&about_task["taskId"], "\"");
+            Ok("kept")
+        });
     }
 
     #[test]
@@ -170,10 +166,8 @@ mod fuzz_tests {
             let Ok(mut sent) = json::parse(&line) else { return Ok("invalid") };
             let (kept, field) = match ending {
                 Ending::Result(result) => {
-                    prop_assert!(
-                        !["input_required", "task"]
-                            .contains(&sent["result"]["resultType"].as_str().unwrap_or(""))
-                    );
+                    let sent_kind = sent["result"]["resultType"].as_str();
+                    prop_assert!(!matches!(sent_kind, Some("input_required" | "task")));
                     sent["result"]["resultType"] = "complete".into();
                     (result, "result")
                 }

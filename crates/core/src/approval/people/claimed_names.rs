@@ -116,7 +116,9 @@ mod tests {
             ("example", "kim@example.com", false),
         ] {
             let approver = login(&format!("corp:00u1 {claimed}"));
+
             let is_mentioned = People::default().mentions(&text(on_behalf_of), &approver);
+
             assert_eq!(is_mentioned, expected, "{claimed}: {on_behalf_of}");
         }
     }

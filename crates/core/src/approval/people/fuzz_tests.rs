@@ -1,4 +1,4 @@
-//! Checks the rules about names with odd ones, and compares each lookup in the index with a scan.
+//! Checks that unusual names are recognised, and compares each lookup in the index with a scan.
 
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
@@ -94,7 +94,9 @@ proptest! {
         });
         let related = if listed.is_empty() { &namesakes } else { &listed };
         names.extend(related.iter().flat_map(|index| people.listed[*index].name_variants()));
+
         let resolved = people.resolve(&actor);
+
         prop_assert_eq!((resolved.listed, resolved.names), (listed, names));
     }
 
@@ -120,6 +122,7 @@ proptest! {
     fn every_name_of_an_actor_means_that_actor(actor in actor()) {
         let people = People::default();
         let names = actor.all_names().filter(|name| name.contains(char::is_alphanumeric));
+
         for name in names.filter_map(|name| OnBehalfOf::parse(name).ok()) {
             for text in [name.to_string(), format!("agent of {name} (via chat)")] {
                 let text = OnBehalfOf::parse(text).unwrap();

@@ -82,7 +82,7 @@ impl Pattern {
         let (tag, rest) = text.split_once('@')?;
         let is_ignored = self.ignores_tags && tag.starts_with('+') && !tag.contains(' ');
 
-        // Its own domain can have characters that would end any other, as in `sam@corp_hq`.
+        // The pattern's domain can contain characters that usually end a domain, as `corp_hq` does.
         let own = self.domain.as_deref().filter(|own| rest.starts_with(own)).unwrap_or_default();
         let mut words =
             rest[own.len()..].split(|c: char| !(c.is_alphanumeric() || ".-".contains(c)));
