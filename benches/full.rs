@@ -5,7 +5,7 @@
 //! in an empty namespace in turn. Compare the ratios.
 //!
 //! It takes longer to write ten million approvals than to measure. `BENCH_DATABASE=dir` keeps
-//! the database for the next run, and for `tests/it/operations/performance/plans/mod.rs`.
+//! the database for the next run, and for `tests/operations/performance/plans/mod.rs`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -25,7 +25,7 @@ use bench::{
 
 const CLOSED_APPROVALS: usize = 1_000_000;
 
-/// The namespace to fill. `tests/it/operations/performance/plans/mod.rs` reads the same one.
+/// The namespace to fill. `tests/operations/performance/plans/mod.rs` reads the same one.
 const FULL_NAMESPACE: &str = "default";
 
 /// Closed approvals that are written at once.

@@ -26,14 +26,15 @@ on:
       - server/Cargo.toml
       - server/src/commands/**
       - src/transport/**
-      - tests/it/api/credentials/jwt/**
-      - tests/it/api/platform/**
-      - tests/it/clients/**
-      - tests/it/inbox/exports.rs
-      - tests/it/inbox/forms/**
-      - tests/it/operations/**
-      - tests/it/proxy/**
-      - tests/it/support/**
+      - tests/api/credentials/jwt/**
+      - tests/clients/**
+      - tests/examples/**
+      - tests/inbox/exports.rs
+      - tests/inbox/forms/**
+      - tests/notify/**
+      - tests/operations/**
+      - tests/proxy/**
+      - tests/support/**
       - tools/**
 
 permissions:

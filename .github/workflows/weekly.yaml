@@ -26,7 +26,7 @@ jobs:
           # The query plans, on ten million approvals.
           - export BENCH_DATABASE=/tmp/full && make bench ARGS="-- full 10000000" && make test ARGS=no_statement_reads_too_much_of_millions
           # The memory limits, with the allocator of releases.
-          - PG_BIN=$(scripts/tool postgres) cargo test --locked --features jemalloc --test it -- --ignored abuse unread thousands_of_waiting_calls
+          - PG_BIN=$(scripts/tool postgres) cargo test --locked --features jemalloc --tests -- --ignored abuse unread thousands_of_waiting_calls
     runs-on: ubuntu-24.04
     container:
       image: rust:1.100.1-bookworm

@@ -39,7 +39,7 @@ use tonic::{
 
 /// The start of a policy: it gates the four actions of the tests, and allows all others.
 const ACTIONS: &str =
-    concat!("unlisted_actions = \"allow\"\n", include_str!("../../tests/it/support/actions.toml"));
+    concat!("unlisted_actions = \"allow\"\n", include_str!("../../tests/support/src/actions.toml"));
 
 /// The build under test.
 pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
