@@ -29,10 +29,10 @@ install: linker ## build the server and approvalctl, and install them in PREFIX/
 check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
 	cargo test --workspace --locked --lib
 
-test: linker ## run the tests that need only PostgreSQL; ARGS=NAME selects among all tests, PG_BIN=DIR a PostgreSQL
+test: linker ## run the unit tests, the guarantees, the API and a tour, with only PostgreSQL; ARGS=NAME selects among all tests, PG_BIN=DIR a PostgreSQL
 	scripts/test $(if $(ARGS),all $(ARGS),basic)
 
-test-all: linker ## also run the tests with browsers, proxies and other languages, and the stress tests
+test-all: linker ## also run the other areas, the tests with browsers, proxies and other languages, and the stress tests
 	scripts/test all
 
 test-extended: linker ## run only the tests that test-all adds
