@@ -1,5 +1,5 @@
-//! The recorded installations in `tests/fixtures`, one for each minor release, and one for commit
-//! 8bee3c0d.
+//! The recorded installations in `tests/fixtures`, one for each release that changed a stored
+//! format, and one for commit 8bee3c0d.
 
 use std::{
     fs,

@@ -58,11 +58,17 @@ fn assert_extends(new: &Value, old: &Value, path: &str) {
 }
 
 /// The other tests would also pass without any fixtures.
-#[test]
-fn this_version_has_fixtures() {
-    let minor =
-        concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"), ".0");
-    assert!(Fixture::all().any(|fixture| fixture.0.ends_with(minor)), "run `make fixtures`");
+#[tokio::test]
+async fn current_schema_has_fixtures() {
+    let version = "SELECT max(version)::bigint FROM approval_authority.schema_history";
+    let current = Database::new().await.count(version).await;
+
+    let mut recorded = Vec::new();
+    for fixture in Fixture::all() {
+        recorded.push(fixture.load_dump().await.count(version).await);
+    }
+
+    assert!(recorded.contains(&current), "run `make fixtures`: no {current} in {recorded:?}");
 }
 
 #[tokio::test]

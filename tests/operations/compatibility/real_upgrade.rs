@@ -1,4 +1,4 @@
-//! Upgrades from the programs of 0.2.0, which `scripts/tool` builds from Git. The steps are those
+//! Upgrades from the programs of 0.3.0, which `scripts/tool` builds from Git. The steps are those
 //! of the runbook and of "Upgrading" in the changelog, and need no change to a file.
 
 use std::{
@@ -32,11 +32,11 @@ use super::{ALLOWED, HELD, directories::caller, fixture::assert_success, parse};
 use crate::production::{load::Load, restarts::stop};
 
 fn old_and_new() -> (Programs, Programs) {
-    (Programs(tool("release-0.2.0").into()), Programs(directory()))
+    (Programs(tool("release-0.3.0").into()), Programs(directory()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a build of 0.2.0"]
+#[ignore = "needs a build of 0.3.0"]
 async fn rolling_upgrade_under_load_loses_no_approval_and_uses_none_twice() {
     let (old, new) = old_and_new();
     let database = Database::empty().await;
@@ -76,7 +76,7 @@ async fn rolling_upgrade_under_load_loses_no_approval_and_uses_none_twice() {
 
 /// The load never sends one operation to two servers at once, so this test does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a build of 0.2.0"]
+#[ignore = "needs a build of 0.3.0"]
 async fn old_and_new_server_together_allow_an_approval_once() {
     let (old, new) = old_and_new();
     let database = Database::empty().await;
@@ -111,7 +111,7 @@ async fn old_and_new_server_together_allow_an_approval_once() {
 }
 
 #[tokio::test]
-#[ignore = "needs a build of 0.2.0"]
+#[ignore = "needs a build of 0.3.0"]
 async fn installation_from_init_keeps_its_approvals_client_hook_cursor_receipt_and_backup() {
     let (old, new) = old_and_new();
     let site = Site::init(&old).await;

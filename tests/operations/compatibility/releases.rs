@@ -11,7 +11,7 @@ use super::fixture::{Fixture, assert_success, run_in};
 use crate::production::migrations::shape;
 
 /// Files and directories that never change. A directory has the checksum of `cat DIRECTORY/*`.
-const RELEASED: [(&str, &str); 9] = [
+const RELEASED: [(&str, &str); 21] = [
     ("migrations/V1__schema", "94ba9e607984acf0c0349e292bf8d2881909554c820a88fdc35378d3d6dbff3f"),
     ("tests/fixtures/8bee3c0d", "15a4cf7417244db861c70b56069d8dd443c42ec8099bc585c47bcaea3517b4a7"),
     ("tests/fixtures/0.1.0", "0ad7f12d4dae1cbe4614dd48fe4b8f22d6bf591d9f9bf53caf3b03c72182564f"),
@@ -32,6 +32,51 @@ const RELEASED: [(&str, &str); 9] = [
     (
         "tests/fixtures/directories/0.2.0",
         "1afdca91b33d324ac83b6b9fdc717e1345d08f5b533be7daba2ff4e835088515",
+    ),
+    (
+        "migrations/V5__restored_dumps.sql",
+        "de89b2894597cafc72c066c48fe05cbf6f196d8b318c4b7ccfb85dfd2483899b",
+    ),
+    (
+        "migrations/V6__tree_heights.sql",
+        "1d7f079950692e2440d780d0792f8663d5ec4828e1163b033f7f7383fc5ff612",
+    ),
+    (
+        "migrations/V7__questions.sql",
+        "6328952f2cc6ee4eac638ff5a01032cd1e4b457b21c4b88c543d7be95fcbefb6",
+    ),
+    (
+        "migrations/V8__stopped_people.sql",
+        "1c890e1395f9fe537a8713cc495ddd64b0caa898288e1a64d73bb30497d1ff7c",
+    ),
+    (
+        "migrations/V9__short_ids.sql",
+        "b58ee5c8523359a0d7341a1b400a0deae27bc3de51266b7aa028c6b1670f378e",
+    ),
+    (
+        "migrations/V10__reviewers.sql",
+        "134fa936958803f19d0983f19b223e9ed08add8550b29931cbc05c9cec4148d7",
+    ),
+    (
+        "migrations/V11__past_stops.sql",
+        "6d8cbb85f4a4969ba314ec8c4e7f001e0a045b1fd5523ed3ebb90e91a69e6340",
+    ),
+    (
+        "migrations/V12__cached_checks.sql",
+        "2969df69576a20c30d4b3871fe009c4f72efba633e5526ef6f3f30a131fb4d39",
+    ),
+    (
+        "migrations/V13__planner_rows.sql",
+        "8271b12ff225d982bf44cb85dc696dc1620ce42a5a0fcea0199206d025f8407c",
+    ),
+    (
+        "migrations/V14__guards.sql",
+        "197d813c18a6f39bbb5a2f00732682f3a45466af788fc73a73a3150b2e889446",
+    ),
+    ("tests/fixtures/0.3.0", "0b57800b9fd4510d8a912fb3bbb684e37927424570c9d630cf1ad6ecbbbe95ea"),
+    (
+        "tests/fixtures/directories/0.3.0",
+        "ea70e2b38ba5ed0533c0569c9567d3feb5ab5ce920fd907a03c905f6f12a8df3",
     ),
 ];
 
