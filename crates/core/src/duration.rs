@@ -1,6 +1,6 @@
-//! Human-readable durations: "90d", "1h 30m". A day is 24 hours.
+//! Deadlines, and human-readable durations such as "90d" or "1h 30m". A day is 24 hours.
 
-use jiff::{SignedDuration, Span, SpanRelativeTo};
+use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
 use serde::{Deserialize, Deserializer, de::Error};
 
 /// Why a string is not a duration. The message does not include the string.
@@ -10,6 +10,11 @@ pub enum DurationError {
     Malformed,
     #[error("must be in days or a smaller unit, because months and years have no fixed length")]
     CalendarUnit,
+}
+
+/// Computes a deadline, saturating at the maximum timestamp in the year 9999.
+pub(crate) fn after(now: Timestamp, duration: SignedDuration) -> Timestamp {
+    now.checked_add(duration).unwrap_or(Timestamp::MAX)
 }
 
 /// Parses a duration. Months and years are rejected because they have no fixed length.

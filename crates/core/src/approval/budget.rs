@@ -2,10 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{
-    CancelCause, Event, EventKind,
-    transition::{HasStatus, after},
-};
+use super::{CancelCause, Event, EventKind, transition::HasStatus};
+use crate::duration::after;
 pub use crate::model::{
     amount::{Amount, InvalidAmount},
     budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Usage, Use},

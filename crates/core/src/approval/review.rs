@@ -3,8 +3,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Approval, PartialApproval, Request, State, Terms, transition::after};
-use crate::error::Error;
+use super::{Approval, PartialApproval, Request, State, Terms};
+use crate::{duration::after, error::Error};
 
 /// How long only people decide after a [setback](ReviewHistory::last_setback).
 pub const SETBACK_WINDOW: SignedDuration = SignedDuration::from_hours(24);

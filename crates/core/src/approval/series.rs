@@ -19,8 +19,9 @@ use uuid::Uuid;
 
 use super::{
     Event, EventKind, Operation, PartialApproval, State,
-    transition::{HasStatus, after, change, expire, revoke_by},
+    transition::{HasStatus, change, expire, revoke_by},
 };
+use crate::duration::after;
 pub use crate::model::series::{Membership, Run, SeriesHash};
 
 /// A new request continues an earlier one for the same operation that closed this recently.

@@ -6,8 +6,9 @@ use jiff::Timestamp;
 
 use super::{
     Approval, Event, EventKind, Request, State,
-    transition::{after, change, expire},
+    transition::{change, expire},
 };
+use crate::duration::after;
 
 /// Expires an overdue approval, or escalates a pending one once for each elapsed step. It never
 /// sends the same reminder twice at once.

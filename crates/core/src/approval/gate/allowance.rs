@@ -9,8 +9,8 @@ use crate::{
         Event,
         budget::{BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Use, block_start},
         people::People,
-        transition::after,
     },
+    duration::after,
     error::Error,
 };
 

@@ -10,15 +10,17 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::{Allowance, REPLAY_WINDOW};
-use crate::approval::{
-    Approval, Operation, OperationKey, Proxied, Terms,
-    budget::{EarlierUse, Usage},
-    people::{Actor, ClaimedNames},
-    review::ReviewHistory,
-    series::Continuation,
-    stop::Stop,
-    transition::after,
-    workspace::Placement,
+use crate::{
+    approval::{
+        Approval, Operation, OperationKey, Proxied, Terms,
+        budget::{EarlierUse, Usage},
+        people::{Actor, ClaimedNames},
+        review::ReviewHistory,
+        series::Continuation,
+        stop::Stop,
+        workspace::Placement,
+    },
+    duration::after,
 };
 
 /// The approval that a call may consume.

@@ -16,10 +16,11 @@ use super::{
     Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
     people::People,
     review,
-    transition::{Transition, after, change, expire},
+    transition::{Transition, change, expire},
 };
 use crate::{
     approval::deadlines::{escalate, first_step},
+    duration::after,
     error::Error,
 };
 

@@ -1,7 +1,7 @@
 //! The effect of each command on an approval: pure functions that return events.
 
 use approval_api::names::{Principal, Text, WorkspaceId};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::{
     Approval, ApprovalStatus, CancelCause, Closing, Decision, Event, EventKind, OperationResult,
@@ -381,11 +381,6 @@ pub(super) fn change<A: HasStatus>(
         passkeys: Vec::new(),
         time: now,
     }
-}
-
-/// Computes a deadline, saturating at the maximum timestamp in the year 9999.
-pub(super) fn after(now: Timestamp, duration: SignedDuration) -> Timestamp {
-    now.checked_add(duration).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]

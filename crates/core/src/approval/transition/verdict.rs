@@ -3,12 +3,13 @@
 use approval_api::{digest::RequestHash, names::Principal};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{after, change};
+use super::change;
 use crate::{
     approval::{
         Approval, CancelCause, Decision, Event, EventKind, Operation, State, Verdict,
         people::People, quorum, review,
     },
+    duration::after,
     error::Error,
     model::series::Run,
 };

@@ -4,7 +4,7 @@ use approval_api::{
     digest::RequestHash,
     names::{Alias, OnBehalfOf},
 };
-use jiff::ToSpan;
+use jiff::{SignedDuration, ToSpan};
 use uuid::Uuid;
 
 use super::*;
