@@ -3,11 +3,13 @@
 use std::process::Stdio;
 
 use approval_store::postgres::{Cluster, Keep};
+use futures_util::future::join_all;
 use test_support::{
     database::{Database, cluster_dir, deploy, installation},
     edit::Edit,
     fixture::Fixture,
     harness::request,
+    held_lock::HeldLock,
     metrics::{numbers, until_failing},
     poll::Wait,
     port::unused_host,
@@ -43,6 +45,37 @@ async fn start_and_end_of_a_database_outage_are_logged() {
 
     drop(process);
     cluster.stop();
+}
+
+#[tokio::test]
+async fn closed_spare_connection_is_not_an_outage() {
+    let Fixture { database, server, backend, alice, bob, viewer, admin } = Fixture::spawn().await;
+    let id = backend.require_pending_id("w1", "delete_workspace").await;
+
+    // Each blocked read takes its own connection.
+    let lock = HeldLock::on_table(&database, "approvals").await;
+    let reads = join_all([&alice, &bob, &viewer, &admin].map(|reader| reader.get(&id)));
+    let find_sessions_and_release = async {
+        database.until_waiting_for_locks(4).await;
+        let waiting = "SELECT array_agg(pid) FROM pg_stat_activity
+            WHERE datname = current_database() AND wait_event_type = 'Lock'";
+        let session = database.connect().await;
+        let pids: Vec<i32> = session.query_one(waiting, &[]).await.unwrap().get(0);
+        lock.release().await;
+        pids
+    };
+    let (_, pids) = tokio::join!(reads, find_sessions_and_release);
+
+    // The pool reuses the connection that it has used last, so the oldest one is a spare.
+    let close = "WITH oldest AS MATERIALIZED (
+            SELECT pid FROM pg_stat_activity WHERE pid = ANY($1) ORDER BY state_change LIMIT 1)
+        SELECT pg_terminate_backend(pid, 10000) FROM oldest";
+    let closed = database.connect().await.query_one(close, &[&pids]).await.unwrap();
+    assert!(closed.get::<_, bool>(0));
+    alice.approve(&id).await;
+
+    let log = server.stop().await;
+    assert!(!log.iter().any(|line| line.contains("is failing")), "{log:#?}");
 }
 
 #[tokio::test]

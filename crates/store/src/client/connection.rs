@@ -33,7 +33,8 @@ use super::{
 use crate::{StoreError, schema};
 
 /// The pool reuses its last connection, so the others can be idle for hours. A gateway or a load
-/// balancer may drop those silently after a few minutes, and a call would then wait for a timeout.
+/// balancer may drop those silently, even despite keepalives, and a call would then wait for a
+/// timeout.
 const MAX_IDLE_TIME: Duration = Duration::from_mins(3);
 
 /// The default timeout for one host, from the first packet to its first response.
@@ -267,7 +268,10 @@ impl Connector {
                     }
                     Ok(_) => {}
                     Err(error) => {
-                        StoreError::from(error).log("a connection was lost");
+                        // A spare connection that was closed is no outage. If this one was in use,
+                        // its statement fails too, and the caller reports that.
+                        let why = StoreError::from(error);
+                        tracing::debug!(%why, "a pooled connection was lost");
                         return;
                     }
                 }

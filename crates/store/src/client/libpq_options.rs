@@ -1,7 +1,14 @@
-//! The TLS options that providers put into their URLs, and that tokio-postgres does not know.
+//! The options of a database URL that tokio-postgres does not know, or whose default we change.
+
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
+
+/// The default of `keepalives_idle`. A gateway may forget a connection that is silent for a few
+/// minutes, as Azure's does after four. The database then keeps that session, and counts it against
+/// the login's limit. The driver's default is two hours.
+const KEEPALIVE_DELAY: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 pub(super) enum ParseError {
@@ -32,6 +39,7 @@ pub(super) fn parse(text: &str) -> Result<(Config, Option<String>), ParseError> 
         return Err(ParseError::MisplacedAt);
     }
 
+    let has_keepalive_delay = settings.iter().any(|setting| setting.key == "keepalives_idle");
     let mut root_certificate = None;
     let mut known = Vec::new();
     for Setting { text, key, value } in settings {
@@ -43,7 +51,11 @@ pub(super) fn parse(text: &str) -> Result<(Config, Option<String>), ParseError> 
         }
     }
     let known = known.join(if is_url { "&" } else { " " });
-    let config = format!("{address}{known}").parse().map_err(ParseError::Driver)?;
+
+    let mut config: Config = format!("{address}{known}").parse().map_err(ParseError::Driver)?;
+    if !has_keepalive_delay {
+        config.keepalives_idle(KEEPALIVE_DELAY);
+    }
     Ok((config, root_certificate.filter(|file| !file.is_empty())))
 }
 
@@ -101,9 +113,31 @@ fn read_value(text: &str) -> (Option<String>, &str) {
 mod tests {
     use super::*;
 
+    /// What the driver reads, with our default.
+    fn read_by_driver(text: &str) -> Option<Config> {
+        let mut config: Config = text.parse().ok()?;
+        config.keepalives_idle(KEEPALIVE_DELAY);
+        Some(config)
+    }
+
+    #[test]
+    fn keepalive_starts_after_a_minute_unless_the_url_sets_a_delay() {
+        for (text, seconds) in [
+            ("host=h", 60),
+            ("postgres://u@h/d", 60),
+            ("host=h keepalives_idle=7200", 7200),
+            ("postgres://u@h/d?keepalives_idle=30", 30),
+        ] {
+            let (config, _) = parse(text).unwrap();
+
+            assert!(config.get_keepalives(), "{text}");
+            assert_eq!(config.get_keepalives_idle().as_secs(), seconds, "{text}");
+        }
+    }
+
     #[test]
     fn tls_options_are_read_in_both_formats() {
-        let expected: Config = "host=h port=5432 user=u sslmode=require".parse().unwrap();
+        let expected = read_by_driver("host=h port=5432 user=u sslmode=require").unwrap();
         for text in [
             "postgres://u@h?sslmode=verify-full&sslrootcert=/my%20ca@1.pem",
             "postgresql://u@h?sslrootcert=%2Fmy%20ca%401.pem&sslmode=verify-full&",
@@ -122,7 +156,7 @@ mod tests {
             r"host=h password=é\ sslrootcert=x",
             "host=h password= sslrootcert=x",
         ] {
-            assert_eq!(parse(text).expect(text), (text.parse().unwrap(), None), "{text}");
+            assert_eq!(parse(text).expect(text), (read_by_driver(text).unwrap(), None), "{text}");
         }
     }
 
