@@ -47,10 +47,10 @@ update-snapshots: linker ## accept the current terminal output and messages, ARG
 docs: binary ## build the documentation site in target/docs/site, and check its links and anchors
 	scripts/docs build $(debug)/approval-authority
 
-generate: binary ## regenerate the reference pages and the Go code after a change to the commands, the proto or the metrics
+generate: binary ## regenerate the reference pages and the Go code after a change to the commands, the proto, the metrics or the schema
 	clients/go/generate
 	scripts/docs update $(debug)/approval-authority
-	UPDATE_DOCS=1 scripts/test all every_metric_is_documented
+	UPDATE_DOCS=1 scripts/test all every_metric_is_documented schema_is_documented
 
 pictures: binary ## regenerate the screenshots in docs/images; downloads Claude Code
 	FONTCONFIG_FILE=$$(scripts/tool fonts) && python=$$(scripts/tool python-pillow) && \

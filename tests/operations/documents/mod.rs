@@ -9,6 +9,7 @@ mod auditing;
 mod pipeline;
 mod production;
 mod replace_your_gate;
+mod schema;
 
 #[test]
 fn state_diagram_has_exactly_the_allowed_transitions() {
