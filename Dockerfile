@@ -14,7 +14,7 @@ RUN cargo build --profile release-lto --locked --package approval-authority --fe
  && install -D -t /install/bin target/release-lto/approval-authority target/ctl/approvalctl \
  && install -Dm 644 -t /install/share/doc/approval-authority LICENSE
 
-FROM gcr.io/distroless/cc-debian12:nonroot AS base
+FROM gcr.io/distroless/cc-debian13:nonroot AS base
 
 FROM base
 LABEL org.opencontainers.image.title="approval-authority" \
