@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     container: rust:1.100.1-bookworm
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup

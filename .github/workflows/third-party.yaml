@@ -48,7 +48,7 @@ jobs:
     container:
       image: rust:1.100.1-bookworm
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0              # the weekly tests build commits from this repository
           persist-credentials: false

@@ -32,7 +32,7 @@ jobs:
       image: rust:1.100.1-bookworm
       options: --privileged           # the Codex sandbox and `make failover` create namespaces
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0              # the weekly tests build commits from this repository
           persist-credentials: false
@@ -43,7 +43,7 @@ jobs:
   deployments:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup

@@ -3,18 +3,18 @@ description: Installs Go, Node.js, Python and micromamba
 runs:
   using: composite
   steps:
-    - uses: actions/setup-node@v6
+    - uses: actions/setup-node@v7
       with:
         node-version: 26
         package-manager-cache: false
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with:
         go-version-file: clients/go/go.mod
         cache: false
-    - uses: actions/setup-python@v6
+    - uses: actions/setup-python@v7
       with:
         python-version-file: .python-version
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
