@@ -9,30 +9,42 @@
 
 use super::{
     ClaimedNames,
-    name::{bracketed, normalize, split_names},
+    name::{Name, bracketed, normalize, split_names},
     pattern::Pattern,
 };
 
 impl ClaimedNames {
     /// Whether any of them matches any of `others`, with any tag.
     pub(super) fn match_any<'a>(&self, mut others: impl Iterator<Item = &'a str>) -> bool {
-        let own: Vec<Pattern> = self.patterns().collect();
-        others.any(|other| own.iter().any(|pattern| pattern.matches(other)))
-    }
-
-    /// The second pattern of `sam+ci@corp.example` matches the bare name `sam+ci`.
-    pub(super) fn patterns(&self) -> impl Iterator<Item = Pattern> {
-        self.iter().flat_map(|name| [Pattern::new(name), Pattern::with_tag(name)])
+        others.any(|other| self.iter().any(|own| is_same_name(own, other)))
     }
 }
 
-/// Whether a claimed name appears in a string as a whole word, with the same tag.
+fn is_same_name(one: &str, other: &str) -> bool {
+    Pattern::new(one).matches(other) || is_tagged_part(one, other) || is_tagged_part(other, one)
+}
+
+/// A bare name has no tag, so a pattern would keep `sam+ci` apart from `sam+ci@corp.example`.
+fn is_tagged_part(bare: &str, address: &str) -> bool {
+    bare.contains('+') && Name::parse(&normalize(address)).local() == normalize(bare)
+}
+
+/// The keys of a name in the index of people. Two names that match have a key in common.
+pub(super) fn index_keys(name: &str) -> [String; 3] {
+    let text = normalize(name);
+    [Pattern::new(name).local, Name::parse(&text).local().to_owned(), text]
+}
+
+/// Whether a claimed name appears in a string as a whole word, with any tag.
 pub(super) fn occurs_in(name: &str, text: &str) -> bool {
-    let pattern = Pattern::with_tag(name);
+    let pattern = Pattern::new(name);
     let text = normalize(text);
     // `Sam <sam@other.example>` is not `sam@example.com`, although it has the word "sam".
     let address = bracketed(&text).filter(|it| it.contains('@') && pattern.domain.is_some());
-    let Some(address) = address else { return pattern.occurs_in(&text) };
+    let Some(address) = address else {
+        // A search ends a tag at its first `@`, and so misses `sam+ci@a.example@b.example`.
+        return pattern.occurs_in(&text) || text.split(' ').any(|word| pattern.matches(word));
+    };
 
     // The name before the brackets can be an address too.
     let mut others = split_names(&text).filter(|word| word.contains('@'));
@@ -78,6 +90,7 @@ mod tests {
             ("corp:7 sam@other.example", false),
             ("corp:sam@other.example", false),
             ("corp:7 sam+test@example.com", true),
+            ("corp:7 sam+test_example.com#EXT#@t.example", true),
             ("corp:7 live.com#sam@example.com", true),
             ("corp:sam_example.com#EXT#@t.example", true),
             ("corp:7 sam_other.example#EXT#@example.com", false),
@@ -94,6 +107,16 @@ mod tests {
     }
 
     #[test]
+    fn bare_name_with_a_plus_matches_its_address() {
+        for (one, other) in [
+            ("corp:7 sam+ci@example.com", "tokens:sam+ci"),
+            ("corp:7 sam+ci", "x:sam+ci@a.example"),
+        ] {
+            assert!(People::default().are_same_person(&login(one), &login(other)), "{one}");
+        }
+    }
+
+    #[test]
     fn claimed_name_is_found_in_on_behalf_of() {
         for (claimed, on_behalf_of, expected) in [
             ("sam@example.com", "Sam@Example.com", true),
@@ -104,6 +127,13 @@ mod tests {
             ("sam@example.com", "Sam <U024BE7LH>", true),
             ("sam@example.com", "sam@example.com <agent@bots.example>", true),
             ("sam+ci@example.com", "sam+ci@example.com", true),
+            ("sam@example.com", "sam+git@example.com", true),
+            ("sam@example.com", "Sam <sam+git@example.com>", true),
+            ("sam@example.com", "sam+git_example.com#EXT#@t.example", true),
+            ("sam+ci@example.com", "sam@example.com", true),
+            ("sam+ci@example.com", "for sam+git@example.com.", true),
+            ("sam+ci@a.example@b.example", "sam+ci@a.example@b.example", true),
+            ("sam", "12345+sam@users.example", true),
             ("sam@corp_hq", "sam@corp_hq", true),
             ("matrix:@sam:example.com", "for matrix:@sam:example.com.", true),
             ("sam@corp_hq", "sam@corp_hq2", false),
@@ -111,7 +141,7 @@ mod tests {
             ("sam", "uid=sam,ou=people", true),
             ("sam@example.com", "sam@other.example", false),
             ("sam@example.com", "Sam <sam@other.example>", false),
-            ("sam@example.com", "sam+test@example.com", false),
+            ("sam@example.com", "sam+git@other.example", false),
             ("sam@example.com", "kim@example.com", false),
             ("example", "kim@example.com", false),
         ] {
@@ -171,6 +201,8 @@ mod tests {
             assert_eq!(people.may_mean(stopped, &sam), expected, "{stopped}");
         }
         assert!(people.may_mean("agent 7 of sam", &sam));
+        assert!(people.may_mean("sam+git_example.com#EXT#@t.example", &sam));
+        assert!(!people.may_mean("backend+sam@example.com", &sam));
         assert!(people.may_mean("sam@example.com", &login("corp:7 live.com#sam@example.com")));
     }
 

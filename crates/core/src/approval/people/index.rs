@@ -4,12 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use approval_api::names::Principal;
 
-use super::{
-    Person,
-    name::{normalize, variants},
-    pattern::Pattern,
-    words::NameSet,
-};
+use super::{Person, claimed_names::index_keys, name::variants, words::NameSet};
 use crate::approval::case_fold::fold;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,13 +24,7 @@ impl PeopleIndex {
         for (index, person) in listed.iter().enumerate() {
             let keys: BTreeSet<_> = person
                 .names_and_principals()
-                .flat_map(|name| {
-                    variants(name).into_iter().chain([
-                        normalize(name),
-                        Pattern::new(name).local,
-                        Pattern::with_tag(name).local,
-                    ])
-                })
+                .flat_map(|name| variants(name).into_iter().chain(index_keys(name)))
                 .collect();
             for key in keys {
                 by_key.entry(key).or_default().push(index);

@@ -10,7 +10,8 @@ use approval_api::names::{Alias, OnBehalfOf, Principal};
 
 use self::{
     index::PeopleIndex,
-    name::{Name, unwrapped_addresses, variants},
+    name::{Name, unwrapped_addresses, variants, without_tags},
+    pattern::Pattern,
     words::Words,
 };
 use super::case_fold::fold;
@@ -244,7 +245,7 @@ impl People {
         }
 
         let keys = names.iter().chain(addresses).cloned();
-        self.candidates(keys.chain(claimed.patterns().map(|pattern| pattern.local)))
+        self.candidates(keys.chain(claimed.iter().flat_map(claimed_names::index_keys)))
             .map(|(_, person)| person)
             .filter(|person| {
                 person
@@ -285,13 +286,15 @@ impl People {
     }
 
     /// Whether the target of a stop could be an actor. It errs towards yes, because nobody may
-    /// resume their own stop. But it ignores domains and paths, which all approvers may share:
+    /// resume their own stop. But it ignores domains, paths and tags, which can name every approver:
     /// otherwise nobody could resume the stop.
     pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
         let named = Principal::parse(target).map(|principal| Actor::new(principal, None));
         let resolved = self.resolve(actor);
         let names_another = self.names_another_person(target, &resolved);
-        if resolved.is_claimed_in(target) && !names_another {
+        let is_claimed = resolved.is_claimed_in(&without_tags(target))
+            || resolved.has_any_address(&unwrapped_addresses(target));
+        if is_claimed && !names_another {
             return true;
         }
 
@@ -331,12 +334,15 @@ impl ResolvedActor<'_> {
             || self.has_any_address(&unwrapped_addresses(text))
     }
 
-    /// Whether the person has exactly one of these folded addresses.
     fn has_any_address(&self, addresses: &[String]) -> bool {
-        addresses.iter().any(|address| {
-            self.unwrapped.contains(address)
-                || self.complete_names().any(|name| fold(name) == *address)
-        })
+        addresses.iter().any(|address| self.has_address(address))
+    }
+
+    /// Whether the person has this address, with any tag. Its mailbox alone is not enough.
+    fn has_address(&self, address: &str) -> bool {
+        let address = Pattern::new(address);
+        let mut names = self.complete_names().chain(self.unwrapped.iter().map(String::as_str));
+        names.any(|name| Pattern::new(name) == address)
     }
 
     fn may_be(&self, other: &Self) -> bool {

@@ -118,6 +118,15 @@ pub(super) fn normalize(text: &str) -> String {
     fold(text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// A text without the tags of its addresses.
+pub(super) fn without_tags(text: &str) -> String {
+    let words = text.split_whitespace().map(Name::parse).map(|name| match name.domain {
+        Some(domain) => format!("{}@{domain}", name.account()),
+        None => name.text.to_owned(),
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
 /// Splits a text at the characters that surround a name, as in `Sam <sam@corp.example>`.
 pub(super) fn split_names(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c.is_whitespace() || "<>()[]\"',;".contains(c))

@@ -11,36 +11,25 @@ pub(super) struct Pattern {
     pub(super) domain: Option<String>,
     /// Whether a bare name also matches addresses.
     pub(super) covers_domains: bool,
-    pub(super) ignores_tags: bool,
 }
 
 impl Pattern {
     /// Matches an address with any tag.
     pub(super) fn new(name: &str) -> Self {
-        Self::parse(name, true)
-    }
-
-    /// Takes the tag for a part of the mailbox.
-    pub(super) fn with_tag(name: &str) -> Self {
-        Self::parse(name, false)
-    }
-
-    fn parse(name: &str, ignores_tags: bool) -> Self {
         let text = normalize(name);
         let name = Name::parse(&text);
         // A phrase such as `Sam <sam@corp.example>` matches only as a whole.
         let domain = name.domain.filter(|_| !text.contains(['<', ' '])).map(str::to_owned);
         let local = match domain {
-            Some(_) if ignores_tags => name.account(),
-            Some(_) => name.local(),
+            Some(_) => name.account(),
             None => text.trim_start_matches('@'),
         };
-        Self { local: local.to_owned(), domain, covers_domains: true, ignores_tags }
+        Self { local: local.to_owned(), domain, covers_domains: true }
     }
 
     /// Whether it matches a complete name. One of the two may lack its domain.
     pub(super) fn matches(&self, name: &str) -> bool {
-        let other = Self::parse(name, self.ignores_tags);
+        let other = Self::new(name);
         !self.local.is_empty()
             && self.local == other.local
             && other.domain.is_none_or(|domain| self.accepts(&domain))
@@ -56,31 +45,18 @@ impl Pattern {
             && text.match_indices(&self.local).any(|(start, found)| {
                 let before = text[..start].chars().rev();
                 let after = &text[start + found.len()..];
-                !self.continues(found.chars().next(), before, "@")
+                !continues(found.chars().next(), before, "@")
                     && match self.domain_after(after) {
                         Some(domain) => self.accepts(domain),
-                        None => !self.continues(found.chars().next_back(), after.chars(), ""),
+                        None => !continues(found.chars().next_back(), after.chars(), ""),
                     }
             })
-    }
-
-    /// Whether a name continues past one of its ends, as `sam` does in `sam.jones`. `beyond` yields
-    /// the adjacent characters, nearest first, and `joiners` adds to the usual ones.
-    fn continues(
-        &self,
-        end: Option<char>,
-        mut beyond: impl Iterator<Item = char>,
-        joiners: &str,
-    ) -> bool {
-        let next = beyond.next();
-        let joins = |c| ".-_".contains(c) || joiners.contains(c) || c == '+' && !self.ignores_tags;
-        is_one_word(end, if next.is_some_and(joins) { beyond.next() } else { next })
     }
 
     /// The domain of an address, given the text that follows its mailbox.
     fn domain_after<'t>(&self, text: &'t str) -> Option<&'t str> {
         let (tag, rest) = text.split_once('@')?;
-        let is_ignored = self.ignores_tags && tag.starts_with('+') && !tag.contains(' ');
+        let is_ignored = tag.starts_with('+') && !tag.contains(' ');
 
         // The pattern's domain can contain characters that usually end a domain, as `corp_hq` does.
         let own = self.domain.as_deref().filter(|own| rest.starts_with(own)).unwrap_or_default();
@@ -89,4 +65,12 @@ impl Pattern {
         let domain = &rest[..own.len() + words.next()?.trim_end_matches('.').len()];
         ((tag.is_empty() || is_ignored) && !domain.is_empty()).then_some(domain)
     }
+}
+
+/// Whether a name continues past one of its ends, as `sam` does in `sam.jones`. `beyond` yields the
+/// adjacent characters, nearest first, and `joiners` adds to the usual ones.
+fn continues(end: Option<char>, mut beyond: impl Iterator<Item = char>, joiners: &str) -> bool {
+    let next = beyond.next();
+    let joins = |c| ".-_".contains(c) || joiners.contains(c);
+    is_one_word(end, if next.is_some_and(joins) { beyond.next() } else { next })
 }
