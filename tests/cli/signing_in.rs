@@ -1,6 +1,6 @@
 //! `login`, with the real inbox page and an OpenID provider.
 
-use std::{os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio, sync::Arc};
+use std::{os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio, sync::Arc, time::Duration};
 
 use reqwest::{Client, Url, header, redirect};
 use serde_json::json;
@@ -10,13 +10,13 @@ use test_support::{
     database::Database,
     edit::Edit,
     issuer::encoded,
-    port::unused_host,
+    port::{free_port, unused_host},
     program::{bare, run},
     provider::{Provider, SECRET},
     requests::{delete_workspace, for_person},
     server::{Process, ServerBuilder, policy_text},
 };
-use tokio::process::Command;
+use tokio::{process::Command, time::timeout};
 
 /// A server with an inbox page, on which alice at the provider can decide. Deprovisioning needs a
 /// fresh login.
@@ -71,6 +71,10 @@ async fn browse(address: &str) -> Vec<String> {
     }
 }
 
+async fn unchanged(address: &Url) -> String {
+    address.to_string()
+}
+
 /// A user of the program, with a home for the login.
 struct Home(TempDir);
 
@@ -112,14 +116,18 @@ impl Home {
 
     /// Runs `login`, and visits another address than the one that it opens, if `elsewhere` knows
     /// one.
-    async fn logs_in(&self, arguments: &[&str], elsewhere: impl Fn(&Url) -> String) -> LoggedIn {
+    async fn logs_in(
+        &self,
+        arguments: &[&str],
+        elsewhere: impl AsyncFnOnce(&Url) -> String,
+    ) -> LoggedIn {
         let mut command = self.command(&[&["login"], arguments].concat());
         let path = std::env::var("PATH").unwrap();
         command.env("DISPLAY", ":0").env("PATH", format!("{}:{path}", self.0.path().display()));
         command.env("APPROVAL_AUTHORITY_TOKEN_FILE", "another");
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let opened = tokio::fs::read_to_string(self.file("opened")).await.unwrap();
-        let pages = browse(&elsewhere(&Url::parse(&opened).unwrap())).await;
+        let pages = browse(&elsewhere(&Url::parse(&opened).unwrap()).await).await;
         let ran = child.unwrap().wait_with_output().await.unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         let out = text(ran.stdout);
@@ -152,7 +160,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
 
     let an_hour_ago = jiff::Timestamp::now().as_second() - 3600;
     *provider.forged.lock() = json!({"auth_time": an_hour_ago});
-    let login = home.logs_in(&[&page], Url::to_string).await;
+    let login = home.logs_in(&[&page], unchanged).await;
     let LoggedIn { address, pages, code, out, err } = login;
     assert_eq!(code, Some(0), "{out} {err}");
     assert!(out.contains(&format!("\n\n{address}\n\n")), "it can be copied: {out}");
@@ -174,7 +182,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     assert_eq!(stale.code, Some(4), "{stale:?}");
     assert!(stale.err.contains("`approvalctl login --again`"), "{stale:?}");
     *provider.forged.lock() = json!({});
-    let again = home.logs_in(&["--again"], Url::to_string).await;
+    let again = home.logs_in(&["--again"], unchanged).await;
     assert!(again.address.starts_with(&page) && again.address.ends_with("&again=1"));
     let approved = approve("deprovision_workspace").await;
     assert_eq!(approved.code, Some(0), "{approved:?}");
@@ -212,14 +220,16 @@ async fn cli_rejects_a_login_that_it_did_not_start() {
     };
     let foreign = encoded(Sha256::digest("the verifier of somebody else"));
     let with_foreign_code =
-        |url: &Url| format!("{page}/terminal?port={}&challenge={foreign}", port(url));
+        async |url: &Url| format!("{page}/terminal?port={}&challenge={foreign}", port(url));
     let login = home.logs_in(&[&page], with_foreign_code).await;
     assert_eq!(login.code, Some(4), "{}", login.err);
     let why = "login failed: corp answered 400 Bad Request: invalid_grant";
     assert!(login.err.contains(why), "{}", login.err);
 
-    server.child.kill().await.unwrap();
-    let to_the_terminal = |url: &Url| format!("http://127.0.0.1:{}/?code=x", port(url));
+    let to_the_terminal = async |url: &Url| {
+        server.child.kill().await.unwrap();
+        format!("http://127.0.0.1:{}/?code=x", port(url))
+    };
     let login = home.logs_in(&[&page], to_the_terminal).await;
     assert_eq!(login.code, Some(7), "{}", login.err);
     assert!(login.err.contains("cannot be reached: Connection refused"), "{}", login.err);
@@ -251,7 +261,7 @@ async fn terminal_without_the_address_is_warned_and_cannot_approve_for_a_person(
     let home = Home::new();
     let address = server.address.to_string();
 
-    let login = home.logs_in(&[&page], Url::to_string).await;
+    let login = home.logs_in(&[&page], unchanged).await;
     let status = run(home.command(&["status", "--server", &address])).await;
     let approve = ["approve", &own.id, "--request-hash", &own.request_hash, "--server", &address];
     let refused = run(home.command(&approve)).await;
@@ -260,5 +270,60 @@ async fn terminal_without_the_address_is_warned_and_cannot_approve_for_a_person(
     assert_eq!(refused.code, Some(5), "{refused:?}");
     for text in [login.err, status.out, refused.err] {
         assert!(text.contains("alias_claim") && text.contains("[[people]]"), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn login_is_refused_to_an_approver_whose_token_has_a_name_but_not_their_address() {
+    let database = Database::new().await;
+    let (_server, page, provider) = serve(&database).await;
+    let home = Home::new();
+    *provider.userinfo.lock() = json!({ "sub": "alice", "email": "a.smith@corp.example" });
+
+    *provider.forged.lock() = json!({ "email": null, "preferred_username": "e777" });
+    let refused = home.logs_in(&[&page], unchanged).await;
+
+    assert_eq!(refused.code, Some(4), "{}", refused.err);
+    for words in ["the claim email", "[[people]]", "still decide and stop on the inbox page"] {
+        assert!(refused.err.contains(words), "{}", refused.err);
+    }
+    assert!(!home.token().exists());
+
+    // The claim is enough, and somebody who cannot approve needs none.
+    *provider.forged.lock() = json!({ "email": "A.Smith@corp.example" });
+    assert_eq!(home.logs_in(&[&page], unchanged).await.code, Some(0));
+    *provider.forged.lock() = json!({ "sub": "viewer", "preferred_username": "e777" });
+    *provider.userinfo.lock() = json!({ "sub": "viewer", "email": "a.smith@corp.example" });
+    assert_eq!(home.logs_in(&[&page], unchanged).await.code, Some(0));
+}
+
+#[tokio::test]
+async fn login_fails_at_once_if_no_browser_could_finish_it() {
+    let port = free_port();
+    let database = Database::new().await;
+    let page = format!("http://localhost:{port}");
+    let config =
+        format!("[inbox]\nlisten = '127.0.0.1:{port}'\npublic_url = '{page}'\nlogin = 'passkeys'");
+    let mut server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let admin = format!("http://{}", server.admin().await);
+    let home = Home::new();
+    let log_in = async |url: &str| {
+        let login = run(home.command(&["login", url]));
+        timeout(Duration::from_secs(60), login).await.expect("the login waits for a browser")
+    };
+
+    let with_passkeys = log_in(&page).await;
+    let no_inbox = log_in(&admin).await;
+    server.child.kill().await.unwrap();
+    let unreachable = log_in(&page).await;
+
+    let advice = format!("only in a browser; decide at {page}/ and stop an agent at {page}/stop");
+    for (login, code, words) in [
+        (with_passkeys, 4, advice.as_str()),
+        (no_inbox, 4, "check that it is the URL of the inbox page"),
+        (unreachable, 7, "cannot be reached"),
+    ] {
+        assert_eq!(login.code, Some(code), "{login:?}");
+        assert!(login.err.contains(words) && login.out.is_empty(), "{login:?}");
     }
 }

@@ -77,6 +77,27 @@ async fn refusal_of_the_token_endpoint_is_shown_and_logged_with_its_description(
 }
 
 #[tokio::test]
+async fn session_makes_up_for_a_refused_login_of_the_page_but_not_of_a_terminal() {
+    let site = OidcInbox::new().await;
+    let (callback, pending) = until_callback(&site, "/login").await;
+    let session = cookie(&get(&callback, &pending).await);
+    let cancel = async |login: &str| {
+        let (callback, pending) = until_callback(&site, login).await;
+        let refusal = callback.replace("?code=", "?error=access_denied&unused=");
+        get(&refusal, &format!("{session}; {pending}")).await
+    };
+    let terminal_login = format!("/terminal?port=9&challenge={}", "a".repeat(43));
+
+    let of_page = cancel("/login?next=/history").await;
+    let of_terminal = cancel(&terminal_login).await;
+
+    assert_eq!(text(&of_page, &header::LOCATION), "/history");
+    assert_eq!(of_terminal.status(), StatusCode::FORBIDDEN);
+    let shown = ["Sign-in was refused", "access_denied", "still waiting", "/terminal?port=9"];
+    check(&of_terminal.text().await.unwrap(), &shown, &[]);
+}
+
+#[tokio::test]
 async fn failed_sign_out_says_that_the_person_is_still_signed_in() {
     let site = OidcInbox::new().await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;

@@ -50,7 +50,8 @@ pub mod summary;
 mod time;
 pub mod workspace_names;
 
-/// The header in which the page tells `approvalctl login` what its token cannot approve.
+/// The header in which the page tells `approvalctl login` what its token cannot approve, or, with
+/// a 404, why it cannot get one.
 pub const LOGIN_WARNING_HEADER: &str = "approval-warning";
 
 /// Stands for a context that was erased.

@@ -13,7 +13,10 @@ use approval_api::escape::Sentence;
 use approval_display::{LOGIN_WARNING_HEADER, confirmation_code};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Args;
-use reqwest::header::{CONTENT_TYPE, HeaderValue};
+use reqwest::{
+    Response, StatusCode,
+    header::{CONTENT_TYPE, HeaderValue},
+};
 use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 use uuid::Uuid;
@@ -30,7 +33,7 @@ mod page;
 pub(super) mod stored;
 
 /// The page asks its OpenID provider before it answers.
-const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -63,6 +66,7 @@ impl Login {
         let again = if self.again { "&again=1" } else { "" };
         let url = format!("{page}/terminal?port={port}&challenge={challenge}{again}");
         let letters = confirmation_code(&challenge);
+        check_login_url(&page, &url).await?;
 
         // Not wrapped, so that it can be copied.
         plain(&format!(
@@ -105,6 +109,21 @@ pub(super) fn log_out() -> Result<(), CommandFailure> {
     Ok(())
 }
 
+/// Fails if the browser could never come back with a code, so that nobody waits in vain. Any status
+/// but 404 passes, because a proxy in front of the page may ask for its own login.
+async fn check_login_url(page: &InboxOrigin, url: &str) -> Result<(), CommandFailure> {
+    let request = page.client().map_err(io::Error::other)?.get(url).timeout(REQUEST_TIMEOUT);
+    let response = request.send().await.map_err(|error| cannot_reach(page, error))?;
+
+    match (response.status(), warning(&response)) {
+        (StatusCode::NOT_FOUND, Some(why)) => Err(refused(Sentence(&why))),
+        (StatusCode::NOT_FOUND, None) => Err(refused(format_args!(
+            "{page} has no login for terminals; check that it is the URL of the inbox page"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Opens a page if this computer has a display. Errors are ignored, because the user can open it
 /// manually.
 fn open_in_browser(url: &str) {
@@ -134,7 +153,7 @@ async fn redeem(
         .client()
         .map_err(io::Error::other)?
         .post(format!("{page}/token"))
-        .timeout(TOKEN_REQUEST_TIMEOUT)
+        .timeout(REQUEST_TIMEOUT)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(form.finish());
 
@@ -142,8 +161,7 @@ async fn redeem(
     let status = response.status();
     let kind = response.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let is_text = kind.is_some_and(|kind| kind.starts_with(b"text/plain"));
-    let warning = response.headers().get(LOGIN_WARNING_HEADER).and_then(|it| it.to_str().ok());
-    let warning = warning.map(str::to_owned);
+    let warning = warning(&response);
     let text = response.text().await.map_err(|error| cannot_reach(page, error))?;
 
     match (is_text, status.is_success()) {
@@ -151,6 +169,10 @@ async fn redeem(
         (true, false) => Err(refused(Sentence(&text))),
         (false, _) => Err(refused(format_args!("{page}/token returned {status}"))),
     }
+}
+
+fn warning(response: &Response) -> Option<String> {
+    Some(response.headers().get(LOGIN_WARNING_HEADER)?.to_str().ok()?.to_owned())
 }
 
 fn cannot_reach(page: &InboxOrigin, error: reqwest::Error) -> CommandFailure {

@@ -187,6 +187,13 @@ impl Caller {
         ))
     }
 
+    /// Whether it can approve, although its token lacks one of its holder's `known` addresses.
+    pub fn approves_without_address(&self, known: &ClaimedNames) -> bool {
+        self.is_approver()
+            && self.may_approve
+            && self.policy.people().lacks_address(&self.actor(), known)
+    }
+
     /// When the person logged in, if the credential shows it.
     pub fn login_time(&self) -> Option<Timestamp> {
         self.login_time

@@ -52,8 +52,9 @@ pub(crate) async fn finish_login(
     };
 
     if query.code.is_empty() {
-        // Some providers refuse a second login in the same browser.
-        if inbox.is_signed_in(&headers).await? {
+        // Some providers refuse a second login in the same browser. Its session is enough for the
+        // page, but not for a terminal.
+        if pending.terminal().is_none() && inbox.is_signed_in(&headers).await? {
             return Ok(redirect(local_path(&pending.decoded_next())));
         }
         return Err(refusal(&query, &pending));
@@ -82,7 +83,12 @@ pub(crate) async fn finish_login(
 
 fn refusal(query: &CallbackQuery, pending: &PendingLogin<'_>) -> Problem {
     let answer = describe_refusal(&query.error, &query.error_description);
-    let text = format!("The provider answered {answer}.");
+    let effect = if pending.terminal().is_some() {
+        " Your terminal is still waiting, so try again, or press Ctrl-C there."
+    } else {
+        ""
+    };
+    let text = format!("The provider answered {answer}.{effect}");
     let problem = Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", text);
     Problem { next: ("Try again", pending.retry_path()), ..problem }
 }

@@ -132,7 +132,7 @@ impl Inbox {
             LoginMethod::OidcProvider(provider) => Ok(provider),
             LoginMethod::Passkeys(_) => {
                 let text = "People sign in here with a passkey, which works only on this page.";
-                Err(Problem::new(StatusCode::NOT_FOUND, "Terminals cannot sign in here", text))
+                Err(Problem::new(StatusCode::NOT_FOUND, "Page not found", text))
             }
             LoginMethod::OneTimeLink(_) => Err(link_required()),
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use approval_display::{LOGIN_WARNING_HEADER, confirmation_code};
+use approval_service::extension::auth::Caller;
 use askama::Template;
 use axum::{
     extract::State,
@@ -14,6 +15,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::{
+    login::LoginMethod,
     oidc::{LoggedIn, LoginError, OidcProvider},
     pending_login::TERMINAL_PREFIX,
 };
@@ -38,6 +40,12 @@ pub(crate) async fn start_login(
     headers: HeaderMap,
     Query { query, .. }: Query<TerminalQuery>,
 ) -> Result<Response, Problem> {
+    if let Some(why) = why_unsupported(&inbox) {
+        let text = format!("This login cannot work, because {why}.");
+        let problem = Problem::new(StatusCode::NOT_FOUND, "Terminals cannot sign in here", text);
+        return Ok(([(LOGIN_WARNING_HEADER, why)], problem).into_response());
+    }
+
     let port = query.port.parse::<u16>();
     let challenge = query.challenge.as_str();
     let is_challenge = challenge.len() == 43
@@ -50,6 +58,24 @@ pub(crate) async fn start_login(
     let force_login = !query.again.is_empty();
     let verifier = format!("{TERMINAL_PREFIX}{port}-{challenge}");
     inbox.redirect_to_provider(&headers, &verifier, challenge, "/", force_login).await
+}
+
+/// Why no terminal can sign in at this page, and what to do instead.
+fn why_unsupported(inbox: &Inbox) -> Option<String> {
+    match inbox.login {
+        LoginMethod::OidcProvider(_) => None,
+        LoginMethod::Passkeys(_) => Some(format!(
+            "people sign in here with passkeys, which work only in a browser; decide at {} and \
+             stop an agent at {}",
+            inbox.public_url.join("/"),
+            inbox.public_url.join("/stop")
+        )),
+        LoginMethod::OneTimeLink(_) => Some(
+            "this server has no identity provider; paste the line that `approval-authority dev` \
+             has printed instead"
+                .to_owned(),
+        ),
+    }
 }
 
 #[derive(Template)]
@@ -98,21 +124,37 @@ pub(crate) async fn issue_token(
         Ok(code) => provider.redeem(code, &form.verifier, &issuers).await,
         Err(failure) => Err(failure),
     };
-    match logged_in {
-        Ok(logged_in) => {
-            let warning = warning(&inbox, &logged_in).await;
-            let header = warning.map(|warning| [(LOGIN_WARNING_HEADER, warning)]);
-            Ok((header, logged_in.token).into_response())
-        }
-        Err(failure) => Err((StatusCode::BAD_GATEWAY, failure.to_string()).into_response()),
+    let logged_in = logged_in
+        .map_err(|failure| (StatusCode::BAD_GATEWAY, failure.to_string()).into_response())?;
+
+    let in_terminal = inbox.sign_in.holder_of(&logged_in.token, Timestamp::now()).await;
+    let in_terminal =
+        in_terminal.map_err(|error| (StatusCode::FORBIDDEN, error.to_string()).into_response())?;
+    if let Some(why) = refusal(&logged_in, &in_terminal) {
+        return Err((StatusCode::FORBIDDEN, why).into_response());
     }
+
+    let warning = warning(&inbox, &logged_in, &in_terminal);
+    let header = warning.map(|warning| [(LOGIN_WARNING_HEADER, warning)]);
+    Ok((header, logged_in.token).into_response())
+}
+
+/// Why the terminal must not get the token: it could approve what the page refuses as the person's
+/// own request.
+fn refusal(logged_in: &LoggedIn, in_terminal: &Caller) -> Option<String> {
+    let mut claims = logged_in.userinfo_names.iter();
+    let (claim, _) = claims.find(|(_, names)| in_terminal.approves_without_address(names))?;
+    Some(format!(
+        "your ID token lacks the address that your provider's userinfo has in the claim {claim}, \
+         so a terminal could approve your own requests; ask the operator to add that claim to the \
+         ID token, or to list you and that address in the policy's [[people]]; you can still \
+         decide and stop on the inbox page"
+    ))
 }
 
 /// What an approver cannot do in the terminal, which gets the ID token without the userinfo.
-async fn warning(inbox: &Inbox, logged_in: &LoggedIn) -> Option<String> {
-    let now = Timestamp::now();
-    let on_page = inbox.sign_in.caller(logged_in.identity.clone(), None, now).ok()?;
-    let in_terminal = inbox.sign_in.holder_of(&logged_in.token, now).await.ok()?;
+fn warning(inbox: &Inbox, logged_in: &LoggedIn, in_terminal: &Caller) -> Option<String> {
+    let on_page = inbox.sign_in.caller(logged_in.identity.clone(), None, Timestamp::now()).ok()?;
 
     if in_terminal.is_approver() {
         in_terminal.missing_name_warning()

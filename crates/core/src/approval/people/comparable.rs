@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use approval_api::names::OnBehalfOf;
 
 use super::{
-    Actor, People,
+    Actor, ClaimedNames, People,
     name::{Name, split_names, unwrapped_addresses},
 };
 use crate::{approval::case_fold::fold, error::Error};
@@ -48,6 +48,23 @@ impl People {
         let is_page_issuer = self.page_issuer.as_deref() == Some(issuer);
         let has_name = alias.is_some() || !claimed_names.is_empty();
         Some(if is_page_issuer && !has_name { MissingName::Any } else { MissingName::Address })
+    }
+
+    /// Whether an approver's token lacks one of the addresses in `known`, although it has enough of
+    /// a name to approve for somebody. Its holder could then approve their own request. A listed
+    /// principal lacks nothing, because the operator has chosen its names.
+    pub fn lacks_address(&self, approver: &Actor, known: &ClaimedNames) -> bool {
+        if self.entry_of(&approver.principal).is_some()
+            || self.missing_name(approver) == Some(MissingName::Any)
+        {
+            return false;
+        }
+
+        let resolved = self.resolve(approver);
+        known.iter().filter(|name| contains_address(name)).any(|address| {
+            !resolved.has_address(address)
+                && !resolved.has_any_address(&unwrapped_addresses(address))
+        })
     }
 
     /// Fails unless [`Self::mentions`] can tell whether `person` is the approver. Call it only when

@@ -108,9 +108,13 @@ impl JsonObject {
         )
     }
 
-    /// A claim of another type is ignored, because a service's token may use it for something else.
     pub(super) fn claimed_names(&self) -> ClaimedNames {
-        NAME_CLAIMS.into_iter().filter_map(|claim| self.texts(claim).ok()?).flatten().collect()
+        self.name_claims().flat_map(|(_, names)| names).collect()
+    }
+
+    /// A claim of another type is ignored, because a service's token may use it for something else.
+    pub(super) fn name_claims(&self) -> impl Iterator<Item = (&'static str, Vec<&str>)> {
+        NAME_CLAIMS.into_iter().filter_map(|claim| Some((claim, self.texts(claim).ok()??)))
     }
 
     /// When the person logged in, if the token says so. Some issuers write the number as a string.

@@ -4,7 +4,10 @@
 use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use approval_api::names::{Alias, Principal};
-use approval_core::{approval::people::join_aliases, error::Error};
+use approval_core::{
+    approval::people::{ClaimedNames, comparable::contains_address, join_aliases},
+    error::Error,
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -231,9 +234,13 @@ impl Issuer {
         if !identity.may_approve {
             (identity.alias, identity.may_approve) = self.alias(userinfo);
         }
-        // The address must not lose its place to a name that the user can edit.
+
+        // Only a few names are kept. An address must not lose its place to a name that the user can
+        // edit, and the token's addresses must not lose theirs at all.
+        let (addresses, others): (Vec<_>, Vec<_>) =
+            identity.claimed_names.iter().partition(|name| contains_address(name));
         let names = userinfo.claimed_names();
-        identity.claimed_names = names.iter().chain(identity.claimed_names.iter()).collect();
+        identity.claimed_names = addresses.into_iter().chain(names.iter()).chain(others).collect();
         Ok(())
     }
 
@@ -393,16 +400,25 @@ impl Issuers {
     }
 
     /// Adds the groups and the names from an issuer's userinfo, where the ID token lacks them.
-    /// `identity` must come from [verifying](Self::verify_login) that token.
-    pub fn complete(&self, identity: &mut Identity, id_token: &str, userinfo: &[u8]) {
+    /// `identity` must come from [verifying](Self::verify_login) that token. Returns each claim
+    /// of the userinfo that has names.
+    pub fn complete(
+        &self,
+        identity: &mut Identity,
+        id_token: &str,
+        userinfo: &[u8],
+    ) -> Vec<(&'static str, ClaimedNames)> {
         let completed = Unverified::parse(id_token).and_then(|token| {
             let userinfo = JsonObject::parse(userinfo).map_err(TokenError::Malformed)?;
-            self.of(&token)?.complete(identity, &token, &userinfo)
+            self.of(&token)?.complete(identity, &token, &userinfo)?;
+            let claims = userinfo.name_claims();
+            Ok(claims.map(|(claim, names)| (claim, names.into_iter().collect())).collect())
         });
-        if let Err(why) = completed {
+        completed.unwrap_or_else(|why| {
             let issuer = identity.principal.authenticator();
             tracing::warn!(issuer, %why, "ignored the userinfo of a login");
-        }
+            Vec::new()
+        })
     }
 
     /// Verifies a token, unless it was verified before and is still valid. Logs refusals without

@@ -12,7 +12,10 @@ use std::{
 };
 
 use approval_api::text_file;
-use approval_core::{approval::people::comparable::contains_address, error::Error};
+use approval_core::{
+    approval::people::{ClaimedNames, comparable::contains_address},
+    error::Error,
+};
 use approval_runtime::telemetry::outage::Outage;
 use approval_service::{
     extension::{
@@ -111,7 +114,9 @@ pub(crate) struct LoggedIn {
     pub(crate) identity: Identity,
     /// The ID token, for a terminal.
     pub(crate) token: String,
-    /// Why the claims that the ID token lacks could not be read.
+    /// Each claim of the userinfo that has names. A terminal doesn't get them.
+    pub(crate) userinfo_names: Vec<(&'static str, ClaimedNames)>,
+    /// Why the userinfo could not be read, unless the ID token is enough without it.
     pub(crate) userinfo_failure: Option<LoginError>,
 }
 
@@ -226,27 +231,29 @@ impl OidcProvider {
             _ => LoginError::Invalid(self.name.clone()),
         })?;
 
+        // Even if the ID token has an address, backends may know the person by another one.
+        let mut userinfo_names = Vec::new();
         let mut userinfo_failure = None;
-        let lacks_names = identity.missing_groups_reason.is_some()
-            || !identity.may_approve
-            || !has_address(&identity);
-        if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
+        if let (Some(url), Some(token)) = (userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(&token)).await {
                 Ok(userinfo) => {
                     let userinfo = userinfo.to_string();
-                    issuers.complete(&mut identity, &id_token, userinfo.as_bytes());
+                    userinfo_names =
+                        issuers.complete(&mut identity, &id_token, userinfo.as_bytes());
                 }
                 Err(mut failure) => {
                     failure.hide(&token);
                     tracing::warn!(%failure, "cannot read the userinfo of a login");
-                    userinfo_failure = Some(failure);
+                    if needs_userinfo(&identity) {
+                        userinfo_failure = Some(failure);
+                    }
                     // Without their address, the person could approve their own request.
                     identity.may_approve &= identity.alias.is_some() || has_address(&identity);
                 }
             }
         }
 
-        Ok(LoggedIn { identity, token: id_token, userinfo_failure })
+        Ok(LoggedIn { identity, token: id_token, userinfo_names, userinfo_failure })
     }
 
     fn log_refusal(&self, refusal: &LoginError) {
@@ -384,6 +391,11 @@ impl OidcProvider {
         let why = format!("something unexpected at column {}", error.column());
         LoginError::Refused(self.name.clone(), why)
     }
+}
+
+/// Whether an ID token lacks the groups, the alias or an address.
+fn needs_userinfo(identity: &Identity) -> bool {
+    identity.missing_groups_reason.is_some() || !identity.may_approve || !has_address(identity)
 }
 
 fn has_address(identity: &Identity) -> bool {

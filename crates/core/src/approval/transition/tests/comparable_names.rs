@@ -168,3 +168,24 @@ fn verdict_from_before_the_rule_still_counts() {
     }
     assert_eq!(pending.count_eligible([login("corp:00u1")].into_iter(), &people()), 1);
 }
+
+#[test]
+fn only_an_unlisted_token_with_a_name_can_lack_an_address() {
+    for (token, known, expected) in [
+        ("corp:7 e777", "peter@corp.example", true),
+        ("corp:7 e777@tenant.example", "peter@corp.example", true),
+        ("corp:7 peter@tenant.example", "peter@corp.example", true),
+        ("corp:e777@tenant.example", "peter@corp.example", true),
+        ("corp:7 Peter@corp.example", "peter+git@corp.example", false),
+        ("corp:7 peter@corp.example", "peter_corp.example#EXT#@tenant.example", false),
+        ("corp:7 live.com#peter@corp.example", "peter@corp.example", false),
+        ("corp:peter@corp.example", "peter@corp.example", false),
+        ("corp:7 e777", "zorro", false),
+        ("corp:7", "peter@corp.example", false),
+        ("corp:listed e777", "peter@corp.example", false),
+    ] {
+        let lacks_address = people().lacks_address(&login(token), &[known].into_iter().collect());
+
+        assert_eq!(lacks_address, expected, "{token}: {known}");
+    }
+}
