@@ -141,6 +141,12 @@ SELECT $1, $2,
     $3, c.now, c.now + $4 * interval '1 millisecond'
 FROM (SELECT approval_authority.clock() AS now) AS c";
 
+const CANCEL_INVITATIONS: &str = "\
+UPDATE /* cancel_invitations() */ approval_authority.passkeys
+SET remove_time = approval_authority.clock()
+WHERE principal = $1 AND register_time IS NULL AND remove_time IS NULL
+    AND expire_time > approval_authority.clock()";
+
 const REGISTER: &str = "\
 SELECT /* register_passkey() */
     approval_authority.register_passkey($1, $2, $3, $4, $5) AS is_registered";
@@ -288,6 +294,15 @@ impl Store {
         let ttl = interval_milliseconds(INVITATION_TTL);
         self.write(INVITE, &[&id, &principal.as_str(), &hash.as_slice(), &ttl]).await?;
         Ok(id)
+    }
+
+    /// Cancels a principal's open invitations, and returns their number.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Denied`] for the service's login.
+    pub async fn cancel_invitations(&self, principal: &Principal) -> Result<u64, StoreError> {
+        self.write(CANCEL_INVITATIONS, &[&principal.as_str()]).await
     }
 
     /// Removes passkeys and cancels invitations.

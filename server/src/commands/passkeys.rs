@@ -43,7 +43,7 @@ pub(super) struct InviteArgs {
 #[derive(clap::Subcommand)]
 pub(super) enum PasskeysCommand {
     /// Invite a person to create a passkey. Prints a link and a QR code that work once, within 24
-    /// hours. Needs the schema owner's login.
+    /// hours, and cancels that person's unused invitations. Needs the schema owner's login.
     #[command(after_help = "Examples:\n  approval-authority passkeys invite alice")]
     Invite(InviteArgs),
     /// List the passkeys and the open invitations.
@@ -91,6 +91,8 @@ pub(super) async fn print_invitation(
     public_url: &PublicUrl,
     principal: &Principal,
 ) -> Result<()> {
+    // An earlier link may have gone to the wrong person.
+    let cancelled = owner.cancel_invitations(principal).await.map_err(as_owner)?;
     record_removed_passkeys(owner, config, principal).await?;
 
     let secret = passkeys::InvitationSecret::random();
@@ -98,6 +100,9 @@ pub(super) async fn print_invitation(
     let link = secret.link(public_url, id);
     let name = principal.subject();
     print_line!("{}\n", qr_code(&link)?);
+    if cancelled > 0 {
+        print_line!("Cancelled the unused invitation of {name}: earlier links no longer work.");
+    }
     print_line!("Ask {name} to scan this code with their phone, or send them the link privately.");
     print_line!("It works once, within 24 hours. Anyone who has it can sign in as {name}.\n");
     print_line!("{link}");

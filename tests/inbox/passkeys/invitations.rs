@@ -108,6 +108,26 @@ async fn forged_cancelled_and_expired_invitations_register_nothing() {
 }
 
 #[tokio::test]
+async fn new_invitation_cancels_only_that_persons_unused_one() {
+    let site = PasskeyInbox::new().await;
+    let notice = "Cancelled the unused invitation of maria";
+    site.session_of("maria").await;
+    let first = site.run(&["passkeys", "invite", "maria"]).await;
+    let of_noor = site.invite("noor").await;
+
+    let second = site.run(&["passkeys", "invite", "maria"]).await;
+
+    let link = |printed: &str| fields_of(printed.lines().last().unwrap());
+    site.post("/challenge/register", "", &link(&first)).await.assert_refused("no longer valid");
+    assert!(second.contains(notice) && !first.contains(notice), "{first}{second}");
+    for invitation in [link(&second), fields_of(&of_noor)] {
+        let reply = site.post("/challenge/register", "", &invitation).await;
+        assert_eq!(reply.status, StatusCode::OK, "{}", reply.text);
+    }
+    assert_eq!(site.count(&format!("{REGISTERED} AND remove_time IS NULL")).await, 1);
+}
+
+#[tokio::test]
 async fn service_password_cannot_add_or_remove_a_passkey() {
     let site = PasskeyInbox::new().await;
     let fails = async |url: &str, arguments: &[&str], why: &str| {

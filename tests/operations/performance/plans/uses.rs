@@ -299,6 +299,7 @@ async fn passkeys(database: &Database) {
     };
     store.logins().use_passkey(&used).await.unwrap();
 
+    assert_eq!(owner.cancel_invitations(&alice).await.unwrap(), 0);
     owner.remove_passkeys(&[id]).await.unwrap();
     let namespaces = [Namespace::default_namespace()].into();
     let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };
