@@ -1,8 +1,8 @@
 //! `--github-oidc`, against a stand-in for the token endpoint of GitHub Actions.
 
-use std::{collections::HashMap, fs, sync::Arc};
+use std::{collections::HashMap, env, fs, sync::Arc};
 
-use approval_client::proto::OperationResult;
+use approval_client::proto::{Decision, OperationResult};
 use axum::{
     Router,
     extract::State,
@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
-    documents::recipe,
+    documents::{recipe, section},
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, request},
+    harness::{Caller, assert_error, request},
     issuer::{JwksServer, Key},
     poll::eventually,
-    program::run,
+    program::{self, isolated, run},
     server::{Process, policy_text},
 };
 use tokio::{net::TcpListener, process::Command};
@@ -148,6 +148,27 @@ async fn job_outlives_its_tokens_while_it_waits_and_while_it_runs() {
     let approval = actions.alice.get(&id).await.unwrap();
     assert_eq!(approval.requested_by, format!("github:{WORKFLOW}"));
     assert_eq!(approval.result(), OperationResult::Succeeded);
+}
+
+#[tokio::test]
+async fn whoever_started_the_guides_job_cannot_approve_it() {
+    let actions = Actions::start(300).await;
+    let guide = section("GitHub Actions");
+    let line = guide.lines().find_map(|line| line.strip_prefix("  - run: ")).unwrap();
+    let line = line.must_replace(" --wait 30m", "");
+    let line = line.must_replace("prod deploy -- ./deploy prod", "w1 delete_workspace -- true");
+    let path = format!("{}:{}", program::directory().display(), env::var("PATH").unwrap());
+    let mut step = actions.step(isolated(Command::new("bash"), &["-c", &line]));
+    step.env("PATH", path).env("APPROVAL_AUTHORITY_SERVER", actions.server.address.to_string());
+    step.env("GITHUB_ACTOR", "alice").env("GITHUB_SHA", "4f8a21c").current_dir("/");
+
+    let ran = run(step).await;
+
+    assert_eq!(ran.code, Some(3), "{ran:?}");
+    let id = actions.alice.newest().await.id;
+    let verdict = actions.alice.decide(&id, Decision::Approve).await;
+    assert_error(verdict, Code::PermissionDenied, "SELF_APPROVAL");
+    actions.server.caller("bob").await.approve(&id).await;
 }
 
 #[tokio::test]
