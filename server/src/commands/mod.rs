@@ -95,7 +95,8 @@ Examples:
     Serve,
     /// Reload the local server's policy and tokens. Checks the files first, and fails unless the
     /// server confirms the new policy. Prints which backends are enforced. If this directory has no
-    /// configuration, it reloads the server of `dev`.
+    /// configuration, it reloads the server of `dev`. A change of the configuration file itself
+    /// needs a restart.
     #[command(
         after_help = "Examples:\n  approval-authority reload --config approval-authority.toml"
     )]

@@ -84,7 +84,6 @@ pub(super) async fn run(file: &Path) -> Result<()> {
     }
 
     print_line!("reloaded {}: policy digest {digest}{}", reloaded_files(&config), modes(policy));
-    print_line!("A change of the configuration file needs a restart.");
     for warning in warnings {
         print_line!("warning: {warning}");
     }

@@ -325,8 +325,11 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
     let (is_success, text) = reload(&config).await;
     let expected = format!("digest {}\nshop: enforced\nwiki: only observed\n", digest(&new));
     assert!(is_success && text.contains(&expected), "{text}");
-    assert!(text.contains("A change of the configuration file needs a restart.\n"), "{text}");
     assert_eq!(active_digest(&backend).await, digest(&new));
+
+    let help = program().args(["reload", "--help"]).output().await.unwrap().stdout;
+    let help = String::from_utf8(help).unwrap();
+    assert!(help.contains("restart") && !text.contains("restart"), "{help}{text}");
 
     process.child.kill().await.unwrap();
     let (is_success, text) = reload(&config).await;

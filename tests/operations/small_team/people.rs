@@ -189,7 +189,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     eventually("Carol is notified", async || topics_of("Covert").contains(&carol)).await;
 
     let removed = succeeded(person("remove").await);
-    assert!(removed.contains("invitation"), "{removed}");
+    assert!(removed.contains("invitation") && !removed.contains("restart"), "{removed}");
     assert_eq!(FILES.map(|file| installation.read(file)), before);
     assert!(!installation.dir.join("carol-agent.token").exists());
     let refused = agent.ask(request_for("carol", "own")).await;
