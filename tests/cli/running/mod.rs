@@ -5,6 +5,7 @@ use std::{
     fs::{self, Permissions},
     net::SocketAddr,
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
+    time::Duration,
 };
 
 use approval_client::proto::{
@@ -17,6 +18,7 @@ use test_support::{
     fake::{Fake, LOST, approved_response},
     fixture::Fixture,
     program::{self, Person, Terminal, Token, bare, isolated, run},
+    relay::Relay,
     server::policy_text,
 };
 use tokio::process::Command;
@@ -232,6 +234,25 @@ async fn lost_answer_says_that_the_approval_may_be_used() {
     let stderr = assert_exit(fake.address, GATED, 7).await;
     assert!(stderr.contains("did not run") && stderr.contains("may be used"), "{stderr}");
     assert!(!stderr.contains("--server"), "{stderr}");
+}
+
+#[tokio::test]
+async fn permission_that_is_lost_in_a_failover_says_that_nothing_was_executed() {
+    let Fixture { database, server, alice, .. } = Fixture::new().await;
+    assert_exit(server.address, GATED, 3).await;
+    let id = alice.approve(&alice.newest().await.id).await.id;
+    let relay = Relay::new(server.address, Duration::ZERO).await;
+    relay.pause(true);
+
+    let (stderr, ()) = tokio::join!(assert_exit(relay.address, WAITING, 6), async {
+        alice.until_state(&id, ApprovalState::Consumed).await;
+        database.change_timeline().await;
+        relay.cut();
+        relay.pause(false);
+    });
+
+    assert!(stderr.contains("nothing was executed"), "{stderr}");
+    assert!(!stderr.contains("has finished") && !stderr.contains("key"), "{stderr}");
 }
 
 #[tokio::test]

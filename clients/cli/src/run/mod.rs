@@ -31,6 +31,9 @@ mod process;
 const NO_ANSWER_ADVICE: &str = "the command did not run. If it was approved, the approval may be \
     used up, and a rerun then asks again. `approvalctl status` checks the connection";
 
+const LOST_PERMISSION_MESSAGE: &str = "nothing was executed: the command was allowed, but that \
+    answer was lost, for example in a database failover; run it again, which may need a new approval";
+
 #[derive(Args)]
 #[command(after_help = "\
 Approvers see the exact arguments as \"argv\" in the context, and the working directory as \
@@ -145,6 +148,11 @@ async fn ask(
         Err(RequireError::Call(error @ Error::Unavailable(_))) => {
             let server = Visible(&authority.server).to_string();
             return Err(CommandFailure::from(error).about(&server).with_advice(NO_ANSWER_ADVICE));
+        }
+        // The server must assume that the key's execution took place. But nobody else has this key,
+        // and the command has not started.
+        Err(RequireError::Call(error)) if error.reason() == "IDEMPOTENCY_KEY_SPENT" => {
+            return Err(CommandFailure::new(Exit::StateChanged, LOST_PERMISSION_MESSAGE));
         }
         Err(RequireError::Call(error)) => return Err(describe_error(authority, error).await),
     };
