@@ -19,7 +19,7 @@ use crate::{commands::open_store::open_as_owner, config::Config};
 const MAX_LISTED_RESTORE_STOPS: usize = 10;
 
 /// Callers read this, and so does an approver who tries to resume.
-const RESTORE_REASON: &str = "the database was restored from a backup; only the operator can \
+const RESTORE_REASON: &str = "the database was restored or failed over; only the operator can \
     resume, with `approval-authority force-resume --restore`";
 
 /// Arguments of `force-resume`.

@@ -169,7 +169,9 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
     for name in ["alice", "admin"] {
         let refused = server.caller(name).await.resume(stop_id).await.expect_err(name);
         assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
-        assert!(refused.message().contains("force-resume --restore"), "{refused:?}");
+        for words in ["restored or failed over", "force-resume --restore"] {
+            assert!(refused.message().contains(words), "{refused:?}");
+        }
     }
     let resumed = site.run_runbook(RESTORE, "force-resume --restore", str::to_owned).await;
     assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 3\n"), "{resumed:?}");
