@@ -4,6 +4,7 @@ Usage: sign_in.py DIRECTORY INBOX_ADDRESS
 It writes the settings for the authority, and a token for each person, into the directory.
 """
 
+import os
 import secrets
 import socket
 import sys
@@ -27,6 +28,7 @@ GROUPS_BY_PERSON = {
     "lead": ["platform", "leads"],
     "security": ["security"],
     "on-call": ["on-call"],
+    "admin": ["admins"],
     "auditor": ["auditors"],
 }
 TOKEN_LIFETIME_SECONDS = 12 * 3600
@@ -79,6 +81,7 @@ async def token(request: Request) -> dict[str, str]:
     return {"id_token": id_tokens_by_code.pop(code), "access_token": "unused", "token_type": "Bearer"}
 
 
+os.umask(0o077)  # Only their owner may read the tokens.
 for person in GROUPS_BY_PERSON:
     (DATA / f"{person}.token").write_text(sign(person, aud="approval-authority"))
 (DATA / "sign-in.toml").write_text(f"""
