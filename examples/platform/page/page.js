@@ -55,7 +55,6 @@ async function api(method, path, body) {
 }
 
 async function change(method, path, body) {
-  $("#error").textContent = "";
   await api(method, path, body).finally(() => {
     drawn.clear();
     refresh();
@@ -73,36 +72,84 @@ function hasChanged(part, data) {
 
 const blockedNotice = ({ blockedReason }) => blockedReason && `This request is blocked (${blockedReason}).`;
 
-function card(approval, members) {
-  const { id, context = {}, readerView, verdicts = [], additionalReasons = [] } = approval;
-  const nameOf = (userId) => members.find((member) => member.id === userId)?.name ?? "a former member";
-  const approvers = verdicts.map(({ approver }) => nameOf(approver.replace(/^app:/, "")));
-  const reasons = [approval.reason, ...additionalReasons].filter(Boolean);
-  const card =
-    document.getElementById(id) ?? $("#pending").appendChild($("#request").content.firstElementChild.cloneNode(true));
-  card.id = id;
-  $("h3", card).textContent = approval.title;
-  $(".badge", card).textContent = `${approvers.length} of ${approval.approvalsRequired} approved`;
-  $(".requester", card).textContent = `Requested by the agent of ${nameOf(approval.onBehalfOf)}.`;
-  if (approvers.length) $(".requester", card).append(` Approved by ${approvers.join(", ")}.`);
-  $("blockquote", card).textContent = reasons.map((reason) => `The agent says: ${visible(reason)}`).join("\n");
-  $("pre", card).textContent = Object.keys(context).length ? visible(JSON.stringify(context, null, 2)) : "";
+const nameOf = (id) => tenant.members.find((member) => member.id === id.replace(/^app:/, ""))?.name ?? "a former member";
+const timeOf = (time) => new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
+const statusOf = ({ result, state }) => words(result ?? state).replace("consumed", "running");
+const requestedBy = ({ onBehalfOf, createTime }) =>
+  `Requested by the agent of ${nameOf(onBehalfOf)} on ${timeOf(createTime)}.`;
+const decidedBy = ({ decision, approver }) =>
+  `${decision === "DECISION_DENY" ? "Denied" : "Approved"} by ${nameOf(approver)}`;
+
+/** The parts of a card that determine its height, by their selectors. */
+function cardText(approval) {
+  const { title, context = {}, readerView, reason, additionalReasons = [] } = approval;
+  const reasons = [reason, ...additionalReasons].filter(Boolean);
   const notices = (readerView.notices ?? []).map(({ message, quote }) =>
     quote ? `${message} “${visible(quote)}”` : message,
   );
-  $(".notices", card).textContent = [blockedNotice(approval), ...notices].filter(Boolean).join("\n");
-  $(".obstacle", card).textContent =
-    OBSTACLES[readerView.approve] ?? `You cannot approve: ${words(readerView.approve)}.`;
-  for (const button of card.querySelectorAll("button")) {
-    button.disabled = readerView[button.name] !== "ELIGIBILITY_ALLOWED";
-    button.onclick = () =>
-      change("POST", `/approvals/${id}`, {
-        decision: button.name,
-        request_hash: approval.requestHash,
-        reason: $("input", card).value,
-      });
+  return {
+    h3: title,
+    ".requester": requestedBy(approval),
+    blockquote: reasons.map((one) => `The agent says: ${visible(one)}`).join("\n"),
+    pre: Object.keys(context).length ? visible(JSON.stringify(context, null, 2)) : "",
+    ".notices": [blockedNotice(approval), ...notices].filter(Boolean).join("\n"),
+  };
+}
+
+function drawText(card, approval) {
+  for (const [selector, text] of Object.entries(cardText(approval))) $(selector, card).textContent = text;
+}
+
+function addCard(approval) {
+  const card = $("#pending").appendChild($("#request").content.firstElementChild.cloneNode(true));
+  card.id = approval.id;
+  drawText(card, approval);
+  for (const button of card.querySelectorAll("button")) button.onclick = () => decide(card, approval, button.name);
+}
+
+async function decide(card, { id, requestHash }, decision) {
+  const error = $(".error", card);
+  const reason = $("input", card).value.trim();
+  error.dataset.decision = `DECISION_${decision.toUpperCase()}`;
+  error.textContent = "";
+  if (decision === "deny" && !reason) {
+    error.textContent = "Give a reason to deny this request.";
+    return $("input", card).focus();
   }
-  return card;
+
+  await change("POST", `/approvals/${id}`, { decision, request_hash: requestHash, reason }).catch((failure) => {
+    // Only a refusal is certain. A call that has timed out can still arrive.
+    error.textContent =
+      failure.status < 500
+        ? `Nothing was recorded: ${failure.message}.`
+        : "There was no answer, so your decision may not be recorded. Try again.";
+  });
+}
+
+/** Changes only the parts that have a fixed size. `approval` is missing if it has left both lists. */
+function updateCard(card, approval = { state: "closed" }) {
+  const { state, readerView = {}, verdicts = [], approvalsRequired } = approval;
+  const isPending = state === "APPROVAL_STATE_PENDING";
+  const isOutdated = isPending && ["blockquote", ".notices"].some((part) => $(part, card).textContent !== cardText(approval)[part]);
+  card.classList.toggle("closed", !isPending);
+  card.classList.toggle("outdated", isOutdated);
+
+  const badge = $(".badge", card);
+  badge.className = `badge ${statusOf(approval)}`;
+  badge.textContent = isPending ? `${verdicts.length} of ${approvalsRequired} approved` : statusOf(approval);
+
+  // The new text may be a warning, so the user must see it before approving.
+  $("[name=approve]", card).disabled = readerView.approve !== "ELIGIBILITY_ALLOWED" || isOutdated;
+  $("[name=deny]", card).disabled = readerView.deny !== "ELIGIBILITY_ALLOWED";
+  const progress = verdicts.map((verdict) => `${decidedBy(verdict)}.`);
+  if (isOutdated) progress.unshift("This request has changed. Press “Show updates”.");
+  else if (isPending) progress.unshift(OBSTACLES[readerView.approve] ?? `You cannot approve: ${words(readerView.approve)}.`);
+  $(".progress", card).textContent = progress.join(" ").trim();
+
+  // A decision can be recorded although its answer was lost.
+  const error = $(".error", card);
+  const own = verdicts.filter(({ approver }) => approver === `app:${tenant.user.id}`);
+  if (own.some(({ decision }) => decision === error.dataset.decision)) error.textContent = "";
 }
 
 async function listPending(path) {
@@ -115,20 +162,32 @@ async function listPending(path) {
   return pending;
 }
 
-function showCards(pending, members) {
-  // New requests go to the end, so that none appears under the pointer.
-  const cards = pending.toReversed().map((approval) => card(approval, members));
-  for (const old of [...$("#pending").children]) if (!cards.includes(old)) old.remove();
+/**
+ * No card moves until the user asks, or a click could decide a request that has just slid under the pointer. So new
+ * requests go to the end, decided ones stay in place, and changed text waits.
+ */
+function showCards(pending, history) {
+  for (const approval of pending.toReversed()) if (!document.getElementById(approval.id)) addCard(approval);
+  const approvals = new Map([...pending, ...history].map((approval) => [approval.id, approval]));
+  for (const card of $("#pending").children) updateCard(card, approvals.get(card.id));
+
+  $("#updates").disabled = !$("#pending > :is(.closed, .outdated)");
+  $("#updates").onclick = () => {
+    for (const card of document.querySelectorAll("#pending > .closed")) card.remove();
+    for (const card of $("#pending").children) drawText(card, approvals.get(card.id));
+    showCards(pending, history);
+  };
 }
 
 function historyRow(approval) {
-  const { title, state, result, error, closeReason, cancellation, verdicts = [] } = approval;
-  const status = words(result ?? state).replace("consumed", "running");
+  const { title, error, closeReason, cancellation, verdicts = [] } = approval;
+  const status = statusOf(approval);
   const denial = verdicts.find(({ decision }) => decision === "DECISION_DENY");
   const cause = words(cancellation?.cause ?? "").replace("workspace tags", "the approval settings");
   const why = (status === "unknown" ? error : (denial?.reason ?? closeReason)) ?? blockedNotice(approval) ?? cause;
-  const text = element("div", "", title, element("p", "muted", visible(why)));
-  return element("li", "", text, element("span", `badge ${status}`, status));
+  const decisions = verdicts.map((verdict) => `${decidedBy(verdict)} on ${timeOf(verdict.time)}.`);
+  const lines = [requestedBy(approval), ...decisions, visible(why)].map((line) => element("p", "muted", line));
+  return element("li", "", element("div", "", title, ...lines), element("span", `badge ${status}`, status));
 }
 
 function tree(workspaces, parentId) {
@@ -145,7 +204,9 @@ function memberRow({ id, name, is_owner, leads }, user) {
   const remove = element("button", "", "Remove");
   remove.ariaLabel = `Remove ${name}`;
   remove.hidden = !user.is_owner || id === user.id;
-  remove.onclick = () => change("DELETE", `/members/${id}`);
+  remove.onclick = ({ detail: clickCount }) => {
+    if (clickCount < 2 && confirm(`Remove ${name} from ${user.tenant}?`)) change("DELETE", `/members/${id}`);
+  };
   return element("li", "", element("div", "", name, element("span", "muted", ` ${role ?? "member"}`)), remove);
 }
 
@@ -224,7 +285,7 @@ const refreshRequests = coalesced(async () => {
 
   // A request that was decided between the two calls is in both lists.
   const waiting = pending.filter(({ id }) => !history.some((decided) => decided.id === id));
-  showCards(is_approver ? waiting : [], members);
+  showCards(is_approver ? waiting : [], history);
   $("#history").replaceChildren(...(is_approver ? history : [...waiting, ...history]).map(historyRow));
 });
 
@@ -260,6 +321,7 @@ function onSubmit(form, handle) {
 }
 
 addEventListener("unhandledrejection", ({ reason }) => ($("#error").textContent = reason.message));
+addEventListener("click", () => ($("#error").textContent = ""));
 $("#login").onchange = ({ target }) => signIn(target.value);
 $("#single-user").onchange = ({ target }) => change("PUT", "/tenant/single-user", { enabled: target.checked });
 onSubmit($("#invite"), ({ name }) => change("POST", "/members", { name, is_owner: true }));
