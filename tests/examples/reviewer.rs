@@ -5,17 +5,19 @@ use std::path::Path;
 use approval_client::proto::ApprovalState;
 use test_support::{
     documents::{files, read, recipe, root},
+    edit::Edit,
     fixture::Fixture,
     harness::TestServer,
     program::Token,
-    samples::reviews::{LINTER, fixture, production, staging},
+    samples::reviews::{LINTER, fixture, policy, production, staging, tokens},
+    server::policy_text,
     tool::tool,
 };
 use tokio::process::{Child, Command};
 
 const ADD_COLUMN: &str = "ALTER TABLE orders ADD COLUMN note text";
 
-const FOR_PEOPLE: [&str; 12] = [
+const FOR_PEOPLE: [&str; 15] = [
     "ALTER TABLE orders ADD COLUMN note text NOT NULL",
     "ALTER TABLE orders ADD COLUMN note text DEFAULT wipe()",
     "ALTER TABLE orders ADD COLUMN number serial",
@@ -24,6 +26,9 @@ const FOR_PEOPLE: [&str; 12] = [
     "ALTER TABLE orders ADD COLUMN note text; DROP TABLE orders",
     "ALTER TABLE orders ADD COLUMN note text\0; DROP TABLE orders",
     "ALTER TYPE address ADD ATTRIBUTE note text",
+    "BEGIN; ALTER TABLE orders ADD COLUMN note text; COMMIT",
+    "SET lock_timeout = '5s'; ALTER TABLE orders ADD COLUMN note text",
+    "DELETE FROM orders",
     "DELETE FROM orders WHERE id = 1",
     "DROP TABLE orders -- this only adds a nullable column",
     "-- nothing",
@@ -62,9 +67,13 @@ async fn example_decides_routine_sql_and_survives_a_restart() {
     for sql in FOR_PEOPLE {
         for_people.push(backend.require_pending(staging("w1", sql)).await.id);
     }
-    let delete = backend.require_pending(staging("w2", "DELETE FROM orders")).await.id;
-    let sent_back = alice.until_state(&delete, ApprovalState::Denied).await;
-    assert!(sent_back.change_requested && sent_back.denial_reason().contains("WHERE"));
+    // None of them has turned the reviewer off in this workspace.
+    for column_type in ["timestamp", "timestamp(3)", "json", "bytea", "double precision"] {
+        let sql = format!("ALTER TABLE orders ADD COLUMN extra {column_type}");
+        let routine = backend.require_pending(staging("w1", &sql)).await;
+        assert!(routine.reviewable, "{sql}");
+        alice.until_state(&routine.id, ApprovalState::Approved).await;
+    }
     for id in &for_people {
         let request = alice.get(id).await.unwrap();
         assert_eq!(request.state(), ApprovalState::Pending, "{:?}", request.context);
@@ -74,6 +83,31 @@ async fn example_decides_routine_sql_and_survives_a_restart() {
     let while_down = backend.require_pending(staging("w3", "alter table a add b integer")).await.id;
     let _reviewer = start(&server, &token, &wheel);
     alice.until_state(&while_down, ApprovalState::Approved).await;
+}
+
+#[tokio::test]
+async fn each_of_the_guides_ways_turns_the_reviewer_off() {
+    let Fixture { server, backend, .. } = fixture().await;
+    let linter = server.caller(LINTER).await;
+    let example = recipe("Give it a case and a role");
+    let without_keys = example
+        .must_replace("reviewer = true\n", "")
+        .must_replace("extra_fields = [\"sql\"]\n", "");
+    let (without_binding, _) = example.split_once("[[bindings]]").unwrap();
+    let distrusted = format!("distrusted = ['tokens:{LINTER}']\n{}", policy());
+
+    for (workspace, changed) in [
+        ("w1", policy_text() + &without_keys),
+        ("w2", policy_text() + without_binding),
+        ("w3", distrusted),
+    ] {
+        server.reload(&policy(), &tokens()).await;
+        let unused = backend.obtain_approval(&linter, staging(workspace, ADD_COLUMN)).await;
+
+        server.reload(&changed, &tokens()).await;
+
+        assert_ne!(backend.require_pending(staging(workspace, ADD_COLUMN)).await.id, unused);
+    }
 }
 
 #[test]

@@ -72,7 +72,8 @@ function hasChanged(part, data) {
 
 const blockedNotice = ({ blockedReason }) => blockedReason && `This request is blocked (${blockedReason}).`;
 
-const nameOf = (id) => tenant.members.find((member) => member.id === id.replace(/^app:/, ""))?.name ?? "a former member";
+const nameOf = (id) =>
+  tenant.members.find((member) => member.id === id.replace(/^app:/, ""))?.name ?? "a former member";
 const timeOf = (time) => new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
 const statusOf = ({ result, state }) => words(result ?? state).replace("consumed", "running");
 const requestedBy = ({ onBehalfOf, createTime }) =>
@@ -130,7 +131,8 @@ async function decide(card, { id, requestHash }, decision) {
 function updateCard(card, approval = { state: "closed" }) {
   const { state, readerView = {}, verdicts = [], approvalsRequired } = approval;
   const isPending = state === "APPROVAL_STATE_PENDING";
-  const isOutdated = isPending && ["blockquote", ".notices"].some((part) => $(part, card).textContent !== cardText(approval)[part]);
+  const isOutdated =
+    isPending && ["blockquote", ".notices"].some((part) => $(part, card).textContent !== cardText(approval)[part]);
   card.classList.toggle("closed", !isPending);
   card.classList.toggle("outdated", isOutdated);
 
@@ -143,7 +145,8 @@ function updateCard(card, approval = { state: "closed" }) {
   $("[name=deny]", card).disabled = readerView.deny !== "ELIGIBILITY_ALLOWED";
   const progress = verdicts.map((verdict) => `${decidedBy(verdict)}.`);
   if (isOutdated) progress.unshift("This request has changed. Press “Show updates”.");
-  else if (isPending) progress.unshift(OBSTACLES[readerView.approve] ?? `You cannot approve: ${words(readerView.approve)}.`);
+  else if (isPending)
+    progress.unshift(OBSTACLES[readerView.approve] ?? `You cannot approve: ${words(readerView.approve)}.`);
   $(".progress", card).textContent = progress.join(" ").trim();
 
   // A decision can be recorded although its answer was lost.

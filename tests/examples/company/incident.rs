@@ -10,7 +10,7 @@ use test_support::{
     documents::{read, section},
     edit::Edit,
     fixture::Fixture,
-    harness::{assert_error, id, request},
+    harness::{assert_error, binding, id, request},
     notify::Endpoint,
     program::{self, CommandOutput, Person, bare, isolated, run},
     receiver::Receiver,
@@ -30,8 +30,8 @@ const ON_CALL: Employee = Employee { name: "olga.petrova", groups: &["on-call"] 
 const GLOBEX: &str = "globex-international-holdings-europe-production";
 const INITECH: &str = "initech";
 
-/// The company's roles in every namespace, and staff who can stop any tenant. Unlisted actions need
-/// no approval.
+/// The company's roles in every namespace, and staff who can stop any tenant. The support agent may
+/// ask anywhere, and unlisted actions need no approval.
 fn platform_policy() -> String {
     let staff = "
         [[bindings]]
@@ -44,7 +44,7 @@ fn platform_policy() -> String {
         [[bindings]]
         namespaces = ['*']
 "#;
-    (policy() + staff + "\n")
+    (policy() + staff + &binding("requester", "support-agent", "workspaces = ['*']"))
         .set("unlisted_actions", "allow")
         .must_replace("[[bindings]]", in_every_namespace)
 }

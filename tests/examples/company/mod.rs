@@ -5,6 +5,7 @@ mod fixture;
 mod incident;
 mod pages;
 mod questions;
+mod requesters;
 mod revocations;
 mod routing;
 mod script;

@@ -39,8 +39,9 @@ async fn each_team_hears_only_of_its_own_requests_and_of_stops() {
     let [mut platform, mut payments, mut security] = chats;
 
     let granted = held(&company.ops_agent, grant("owner", "A test")).await;
-    for call in [deploy("search", "v1", "A test"), refund(1, 9000, "A test"), export(1, "A test")] {
-        held(&company.ops_agent, call).await;
+    held(&company.ops_agent, deploy("search", "v1", "A test")).await;
+    for call in [refund(1, 9000, "A test"), export(1, "A test")] {
+        held(&company.support_agent, call).await;
     }
     let titles = ["Grant", "Deploy", "Refund", "Export"];
     for (chat, expected) in [

@@ -49,4 +49,16 @@ async fn one_command_starts_the_company_and_its_people_sign_in() {
     for text in ["payments-1@acme.example", "Deploy api"] {
         assert!(printed.contains(text), "{text}: {output:?}");
     }
+    assert!(output.stderr.is_empty(), "{output:?}");
+
+    for (person, verb, answer) in [("on-call", "stop ", "stopped"), ("admin", "resume", "resumed")]
+    {
+        let start = format!("approvalctl {verb}");
+        let command = readme.split('`').find(|code| code.starts_with(&start)).unwrap();
+        let commands =
+            format!(". ./*/env\nAPPROVAL_AUTHORITY_TOKEN_FILE=$TOKENS/{person}.token {command}");
+        let mut shell = Command::new("bash");
+        let output = shell.arg("-ec").arg(commands).current_dir(dir.path()).output().await.unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).starts_with(answer), "{output:?}");
+    }
 }

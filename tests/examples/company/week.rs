@@ -1,9 +1,11 @@
 //! A week's requests, in all states.
 
 use approval_client::proto::{ApprovalState, OperationResult, Outcome, RequireApprovalRequest};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use test_support::{
-    harness::{Caller, id, request_with},
+    harness::{Caller, binding, id, request_with},
+    poll::eventually,
     requests::{for_person, with_reason},
     samples::series::held,
 };
@@ -90,7 +92,7 @@ impl Company {
         held(support, refund(1053, 2400, "Charged twice")).await;
         held(support, refund(1054, 12_900, "Returned within 14 days")).await;
         self.request(support, self::export(1200, "For the churn analysis"), &[TOMAS]).await;
-        held(ops, command("payments", "./reconcile --month 11", "The totals differ")).await;
+        held(support, command("payments", "./reconcile --month 11", "The totals differ")).await;
 
         let sql = "ALTER TABLE orders ADD COLUMN currency text;\n\
             UPDATE orders SET currency = legacy_currency;\n\
@@ -101,11 +103,22 @@ impl Company {
         held(ops, for_person(&JONAS.address(), checkout)).await;
         held(ops, command("platform-prod", "kubectl delete pvc cache-0", "The disk is full")).await;
         held(ops, grant("storage.reader", "The build needs the assets")).await;
-        // Nobody has registered this workspace.
-        held(ops, command("paymnets-eu", "./reindex", "Search is slow")).await;
+        self.request_in_unregistered_workspace().await;
         let dana = self.caller(DANA).await;
         let danas_deploy = held(&dana, deploy("gateway", "v3", "Renews the certificate")).await;
         Week { export, suspicious_refund, migration, danas_deploy }
+    }
+
+    /// The company's policy lets nobody ask outside the tree, so this adds a misspelt binding.
+    async fn request_in_unregistered_workspace(&self) {
+        let policy = std::fs::read_to_string(self.server.file("policy.toml")).unwrap();
+        let misspelt = binding("requester", "ops-agent", "workspaces = ['paymnets-eu']");
+        self.server.write("policy.toml", &(policy + &misspelt));
+        self.server.signal(Signal::SIGHUP);
+
+        let call = command("paymnets-eu", "./reindex", "Search is slow");
+        eventually("the binding applies", async || self.ops_agent.ask(call.clone()).await.is_ok())
+            .await;
     }
 
     /// Returns the id of the export that ran.

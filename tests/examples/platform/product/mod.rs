@@ -16,6 +16,7 @@ use tokio::process::{Child, Command};
 
 use crate::script::{Script, run_command};
 
+mod clicks;
 mod jobs;
 mod outage;
 mod page;
@@ -44,7 +45,7 @@ impl Example {
     fn command(&self, command: &str) -> Command {
         let command = command.replace("127.0.0.1:8000", &self.address.to_string());
         let mut shell = Command::new("bash");
-        shell.arg("-ec").arg(format!(". ./*/env\n{command}")).current_dir(self.dir.path());
+        shell.arg("-ec").arg(format!(". ./*/platform.env\n{command}")).current_dir(self.dir.path());
         shell.env("PYTHONDONTWRITEBYTECODE", "1").kill_on_drop(true);
         shell
     }
@@ -168,6 +169,20 @@ async fn see_history(browser: &mut Browser, title: &str, status: &str) {
     browser.run(&format!("await page.locator('#history li', {{ hasText: /{title}.*{status}$/ }}).first().waitFor()")).await;
 }
 
+/// Waits until a card says that its request has changed, and shows the change.
+async fn show_update(browser: &mut Browser, id: &str) {
+    browser
+        .run(&format!("await page.locator('[id=\"{id}\"]').getByText('has changed').waitFor()"))
+        .await;
+    browser.press("button", "Show updates").await;
+}
+
+/// Presses a member's Remove, and confirms.
+async fn remove_member(browser: &mut Browser, name: &str) {
+    browser.run("page.once('dialog', (dialog) => dialog.accept())").await;
+    browser.press("button", &format!("Remove {name}")).await;
+}
+
 fn guide_command(heading: &str, program: &str) -> String {
     section(heading).lines().find(|line| line.starts_with(program)).expect(program).to_owned()
 }
@@ -229,14 +244,16 @@ async fn tenant_signs_up_grows_and_is_erased() {
 
     // A colleague leaves.
     example.ask("initech.gustav", "DELETE /workspaces/w2", json!({})).await;
-    fiona.press("button", "Remove gustav").await;
+    remove_member(&mut fiona, "gustav").await;
     gustav.see("Your access has ended").await;
     see_history(&mut fiona, "Delete workspace w2", "withdrawn").await;
     assert_eq!(tenant().await.get("tag"), Some(&Value::Null), "the terms stay strict");
 
     // The tenant leaves, with a denial in its cooldown and an open request.
     example.ask("initech.hana", "POST /workspaces/w2/deprovision", json!({})).await;
-    fiona.run("await page.getByLabel('Reason').fill('Finance still needs it')").await;
+    fiona
+        .run("await page.getByRole('textbox', { name: 'Reason' }).fill('Finance still needs it')")
+        .await;
     fiona.press("button", "Deny").await;
     see_history(&mut fiona, "Deprovision", "denied").await;
     example.ask("initech.hana", "POST /tokens", json!({"scopes": ["read-ledger"]})).await;

@@ -1,9 +1,13 @@
 //! The product around the authority, while the authority does not answer.
 
 use serde_json::json;
-use test_support::{browser::Browser, poll::eventually};
+use test_support::{
+    browser::Browser,
+    documents::{read, root},
+    poll::eventually,
+};
 
-use super::{Example, see_history};
+use super::{Example, Script, remove_member, see_history};
 
 async fn see_connection(browser: &mut Browser, state: &str) {
     browser
@@ -30,7 +34,7 @@ async fn people_keep_working_and_everything_catches_up() {
     // The worker is waiting for the authority meanwhile.
     let deleted = example.person("acme.sam", "DELETE /workspaces/w1", json!({})).await;
     assert_eq!(deleted["status"], "done", "{deleted}");
-    omar.press("button", "Remove oscar").await;
+    remove_member(&mut omar, "oscar").await;
     omar.run("await page.getByText('oscar owner').waitFor({ state: 'detached' })").await;
     let signed_up = json!({"tenant": "initech", "name": "fiona"});
     assert_eq!(example.person("", "POST /tenants", signed_up).await["name"], "fiona");
@@ -122,4 +126,33 @@ async fn web_server_starts_on_its_data_without_the_authority() {
     let tenant =
         example.shell(&format!("curl -sf -b session=acme.sam http://{address}/tenant")).await;
     assert!(tenant.contains("Analytics") && !tenant.contains("Payments"), "{tenant}");
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn each_process_restarts_as_the_readme_says() {
+    let example = Example::start().await;
+    let id = example.ask("acme.sam", "POST /workspaces/w1/deprovision", json!({})).await;
+    let readme = read("examples/platform/README.md");
+    let rows = readme.lines().filter(|line| line.contains("| `kill $"));
+    let directory = root().join("examples/platform");
+
+    let mut restarted = Vec::new();
+    for cells in rows.map(|row| row.split('`').collect::<Vec<_>>()) {
+        let (stop, start) = (cells[1], cells[3]);
+        example.shell(stop).await;
+        let probe = stop.replace("kill", "kill -0");
+        eventually("the process has ended", async || {
+            !example.output(&probe).await.status.success()
+        })
+        .await;
+        let mut command = example.command(&format!("cd '{}'; exec {start}", directory.display()));
+        restarted.push(Script(command.spawn().unwrap()));
+    }
+    assert_eq!(restarted.len(), 3);
+
+    let list = "curl -sf -b session=acme.lena 'http://127.0.0.1:8000/approvals?pending=true'";
+    eventually("the product answers", async || example.output(list).await.status.success()).await;
+    example.approve("acme.lena", &id).await;
+    assert_eq!(example.finished_job("acme.sam", &id).await["status"], "done");
 }

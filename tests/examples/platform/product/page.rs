@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Example, see_history};
+use super::{Example, remove_member, see_history, show_update};
 
 #[tokio::test]
 #[ignore = "needs Python and a browser"]
@@ -34,14 +34,14 @@ async fn page_stays_current_and_acts_only_as_the_user_that_it_shows() {
     // Two owners must approve, and only one remains. The lead has no role in this workspace.
     let id = example.ask("acme.sam", "DELETE /workspaces/w2", json!({})).await;
     let read_job = async || example.agent("acme.sam", &format!("GET /jobs/{id}"), json!({})).await;
-    olivia.press("button", "Remove omar").await;
+    remove_member(&mut olivia, "omar").await;
     olivia.run("await page.getByText('omar owner').waitFor({ state: 'detached' })").await;
     assert!(read_job().await["blocked_reason"].is_null());
-    olivia.press("button", "Remove oscar").await;
+    remove_member(&mut olivia, "oscar").await;
     let blocked = "too few approvers: it needs 2, and has 1; add an owner";
-    for page in [&mut olivia, &mut sam] {
-        page.see(blocked).await;
-    }
+    sam.see(blocked).await;
+    show_update(&mut olivia, &id).await;
+    olivia.see(blocked).await;
     assert_eq!(read_job().await["blocked_reason"], blocked);
     let own = example.agent("acme.olivia", "POST /tokens", json!({"scopes": []})).await;
     assert_eq!(own["blocked_reason"], "too few approvers: it needs 2, and has 0; add an owner");
@@ -49,6 +49,7 @@ async fn page_stays_current_and_acts_only_as_the_user_that_it_shows() {
     assert!(with_lead["status"] == "queued" && with_lead["blocked_reason"].is_null());
     example.person("acme.olivia", "POST /members", json!({"name": "otto", "is_owner": true})).await;
     sam.run("await page.getByText('is blocked').waitFor({ state: 'detached' })").await;
+    show_update(&mut olivia, &id).await;
 
     // The first tab hides its buttons soon, so the script clicks one whether it is visible or not.
     let second_tab = format!(
