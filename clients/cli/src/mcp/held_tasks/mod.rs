@@ -2,16 +2,11 @@
 //!
 //! This module answers the client from memory. `run` checks and forwards the calls.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::{digest::sha256_hex, json};
 use parking_lot::Mutex;
 use serde_json::{Value, json, value::RawValue};
-use tokio::time::timeout;
 use tonic::codegen::Bytes;
 
 use self::{
@@ -29,12 +24,8 @@ mod messages;
 mod run;
 mod task;
 
-/// Finished tasks count too, because they keep their results.
+/// Finished tasks count too, because they keep their results. Some of them make room for new ones.
 const MAX_TASKS: usize = 64;
-
-/// How long the response to a cancellation waits for the withdrawal. A call that the client sends
-/// next must not join the old request.
-const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// JSON-RPC 2.0, section 5.1.
 const INVALID_PARAMS: i32 = -32602;
@@ -82,14 +73,15 @@ impl TaskRequest {
 }
 
 pub(super) struct HeldTasks {
-    by_id: Mutex<HashMap<String, Arc<Task>>>,
+    /// Oldest first.
+    tasks: Mutex<Vec<Arc<Task>>>,
     connection: Arc<Connection>,
     permits: Arc<Permits>,
 }
 
 impl HeldTasks {
     pub(super) fn new(connection: Arc<Connection>, permits: Arc<Permits>) -> Self {
-        Self { by_id: Mutex::default(), connection, permits }
+        Self { tasks: Mutex::default(), connection, permits }
     }
 
     /// The open task of an identical call, or of a call that waits for the same approval.
@@ -98,8 +90,8 @@ impl HeldTasks {
         fingerprint: &Fingerprint,
         approval: Option<&ApprovalName>,
     ) -> Option<Arc<Task>> {
-        let tasks = self.by_id.lock();
-        let mut open = tasks.values().filter(|task| task.is_open());
+        let tasks = self.tasks.lock();
+        let mut open = tasks.iter().filter(|task| task.is_open());
         open.find(|task| {
             task.fingerprint == *fingerprint
                 || approval.is_some_and(|approval| task.waits_for(approval))
@@ -121,16 +113,18 @@ impl HeldTasks {
             return Some(task);
         }
 
-        let mut tasks = self.by_id.lock();
-        if tasks.len() >= MAX_TASKS {
-            return None;
-        }
         let server_call = ServerCall::of(&call.line)?;
+        let mut tasks = self.tasks.lock();
+        if tasks.len() >= MAX_TASKS {
+            let oldest = tasks.iter().position(|task| task.can_be_dropped())?;
+            tasks.remove(oldest).dropped.notify_one();
+        }
+
         // The copy frees the line's room in the backlog, which other calls need.
         call.line = Bytes::copy_from_slice(&call.line);
         let task = Arc::new(Task::new(fingerprint, call.cancelled.clone()));
         task.follow(&call);
-        tasks.insert(task.id.clone(), task.clone());
+        tasks.push(task.clone());
 
         let held = self.clone();
         let own = task.clone();
@@ -138,7 +132,7 @@ impl HeldTasks {
         let to_server = to_server.downgrade();
         self.connection.jobs.spawn(async move {
             run::run(&held.connection, &held.permits, &own, call, &server_call, &to_server).await;
-            held.by_id.lock().remove(&own.id);
+            held.tasks.lock().retain(|task| task.id != own.id);
         });
         Some(task)
     }
@@ -157,7 +151,7 @@ impl HeldTasks {
             });
             return self.connection.respond_with_error(id, error);
         }
-        let Some(task) = self.by_id.lock().get(task_id).cloned() else {
+        let Some(task) = self.tasks.lock().iter().find(|task| task.id == *task_id).cloned() else {
             let message = "approvalctl: no such task. It has expired, or the wrapper was \
                 restarted. Check whether the call took effect before you repeat it.";
             return self
@@ -172,11 +166,7 @@ impl HeldTasks {
             Method::Update => self.connection.respond_with(id, acknowledgement),
             Method::Cancel => {
                 task.cancelled.cancel();
-                let connection = self.connection.clone();
-                self.connection.jobs.spawn(async move {
-                    let _ = timeout(WITHDRAWAL_TIMEOUT, task.until_no_longer_held()).await;
-                    connection.respond_with(id, acknowledgement);
-                });
+                self.connection.respond_with(id, acknowledgement);
             }
         }
     }

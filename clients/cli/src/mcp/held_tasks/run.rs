@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use approval_client::Error;
 use serde_json::json;
 use tokio::{
     sync::{MutexGuard, mpsc::WeakUnboundedSender, oneshot},
@@ -26,9 +25,6 @@ use crate::mcp::{
 /// How often we ask about a task of the server while the client does not, so that it gets a result.
 const SERVER_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long to wait before a withdrawal is retried after an outage.
-const WITHDRAWAL_RETRY_DELAY: Duration = Duration::from_secs(5);
-
 const RUNNING: &str = "The call was approved, and is running.";
 const CANCELLED_EARLY: &str = "The call was cancelled, and was not executed.";
 const CANCELLED_LATE: &str = "The call was cancelled while it ran, so its result is unknown.";
@@ -44,7 +40,6 @@ pub(super) async fn run(
     server_call: &ServerCall,
     to_server: &ToServer,
 ) {
-    let mut unwithdrawn = None;
     match hold(permits, task, &mut call).await {
         Ok(Permit { approval, run_lock }) => {
             let forwarded = Forwarded { connection, task, call: server_call, to_server };
@@ -54,29 +49,15 @@ pub(super) async fn run(
                 permits.checker.report(approval, report).await;
             }
         }
-        Err(_) if task.cancelled.is_cancelled() => {
-            if let Some(approval) = call.request.approval()
-                && let Err(Error::Unavailable(_)) = permits.checker.withdraw(approval).await
-            {
-                unwithdrawn = Some(approval);
-            }
-            task.end(Ending::Cancelled(CANCELLED_EARLY));
-        }
+        // The request stays open, so that a repeat can use a later approval. Frameworks also cancel
+        // on a timeout, Strands 1.67 after five minutes.
+        Err(_) if task.cancelled.is_cancelled() => task.end(Ending::Cancelled(CANCELLED_EARLY)),
         Err(Some(refusal)) => task.end(Ending::ToolError(refusal)),
         // The request stays open, so the call can be repeated once it is approved.
         Err(None) => return,
     }
 
-    let keep_result = async {
-        while let Some(approval) = unwithdrawn {
-            sleep(WITHDRAWAL_RETRY_DELAY).await;
-            if !matches!(permits.checker.withdraw(approval).await, Err(Error::Unavailable(_))) {
-                break;
-            }
-        }
-        std::future::pending::<()>().await;
-    };
-    connection.closed.run_until_cancelled(timeout(RESULT_TTL, keep_result)).await;
+    connection.closed.run_until_cancelled(timeout(RESULT_TTL, task.dropped.notified())).await;
 }
 
 /// Checks the call after each poll, until it may pass. The error has the message of a refusal, or

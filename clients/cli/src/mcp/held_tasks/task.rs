@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use serde_json::value::RawValue;
 use tokio::{
-    sync::{Notify, watch},
+    sync::Notify,
     time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -19,6 +19,10 @@ use crate::mcp::{check::ApprovalName, permit::Call};
 
 /// Tells our tasks from the server's, even after we have forgotten them.
 pub(super) const ID_PREFIX: &str = "approvalctl-";
+
+/// Follows the prefix. Claude Code 2.1 tells its model that a task "keeps running on the server",
+/// and quotes the id, but never `statusMessage`.
+const ID_HINT: &str = "not-run-until-approved-";
 
 /// How long a task that was not forwarded is kept without a poll.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -35,10 +39,12 @@ pub(in crate::mcp) struct Task {
     pub(super) cancelled: CancellationToken,
     /// Keeps at most one poll, however many overlap.
     pub(super) polled: Notify,
+    /// Notified if the finished task must make room for a new one.
+    pub(super) dropped: Notify,
     /// When the client last got or polled the task.
     seen: Mutex<Instant>,
     created: Timestamp,
-    state: watch::Sender<State>,
+    state: Mutex<State>,
 }
 
 #[derive(Clone)]
@@ -46,6 +52,14 @@ struct State {
     phase: Phase,
     message: String,
     updated: Timestamp,
+    /// Whether the client has received the ending.
+    is_ending_read: bool,
+}
+
+impl State {
+    fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Ended(_))
+    }
 }
 
 #[derive(Clone)]
@@ -71,24 +85,36 @@ pub(super) enum Ending {
 impl Task {
     pub(super) fn new(fingerprint: Fingerprint, cancelled: CancellationToken) -> Self {
         let created = Timestamp::now();
-        let state = State { phase: Phase::Held(None), message: String::new(), updated: created };
+        let state = State {
+            phase: Phase::Held(None),
+            message: String::new(),
+            updated: created,
+            is_ending_read: false,
+        };
         Self {
-            id: format!("{ID_PREFIX}{}", Uuid::new_v4()),
+            id: format!("{ID_PREFIX}{ID_HINT}{}", Uuid::new_v4()),
             fingerprint,
             cancelled,
             polled: Notify::new(),
+            dropped: Notify::new(),
             seen: Mutex::new(Instant::now()),
             created,
-            state: watch::Sender::new(state),
+            state: Mutex::new(state),
         }
     }
 
     pub(super) fn is_open(&self) -> bool {
-        !self.cancelled.is_cancelled() && !matches!(self.state.borrow().phase, Phase::Ended(_))
+        !self.cancelled.is_cancelled() && !self.state.lock().has_ended()
+    }
+
+    /// Whether it has finished, and its client no longer waits for the ending.
+    pub(super) fn can_be_dropped(&self) -> bool {
+        let state = self.state.lock();
+        state.has_ended() && (state.is_ending_read || self.cancelled.is_cancelled())
     }
 
     pub(super) fn waits_for(&self, approval: &ApprovalName) -> bool {
-        matches!(self.state.borrow().phase, Phase::Held(Some(id)) if id == approval.id)
+        matches!(self.state.lock().phase, Phase::Held(Some(id)) if id == approval.id)
     }
 
     /// The result of the tool call that gets this task.
@@ -104,8 +130,9 @@ impl Task {
 
     fn snapshot(&self, result_type: &'static str) -> Snapshot {
         *self.seen.lock() = Instant::now();
-        let state = self.state.borrow().clone();
-        Snapshot { result_type, id: self.id.clone(), created: self.created, state }
+        let mut state = self.state.lock();
+        state.is_ending_read = state.has_ended();
+        Snapshot { result_type, id: self.id.clone(), created: self.created, state: state.clone() }
     }
 
     /// Waits for a poll. `false` once the client has shown no interest for [`IDLE_TIMEOUT`].
@@ -119,12 +146,6 @@ impl Task {
                 return false;
             }
         }
-    }
-
-    pub(super) async fn until_no_longer_held(&self) {
-        let mut states = self.state.subscribe();
-        // The channel stays open, because we have its sender.
-        let _ = states.wait_for(|state| !matches!(state.phase, Phase::Held(_))).await;
     }
 
     /// Shows what the task's call waits for.
@@ -148,13 +169,12 @@ impl Task {
     }
 
     fn update(&self, phase: Phase, message: &str) {
-        self.state.send_modify(|state| {
-            if state.message != message {
-                message.clone_into(&mut state.message);
-                state.updated = Timestamp::now();
-            }
-            state.phase = phase;
-        });
+        let mut state = self.state.lock();
+        if state.message != message {
+            message.clone_into(&mut state.message);
+            state.updated = Timestamp::now();
+        }
+        state.phase = phase;
     }
 }
 
@@ -168,7 +188,7 @@ pub(in crate::mcp) struct Snapshot {
 
 impl Serialize for Snapshot {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let State { phase, message, updated } = &self.state;
+        let State { phase, message, updated, .. } = &self.state;
         let mut task = serializer.serialize_map(None)?;
         task.serialize_entry("resultType", self.result_type)?;
         task.serialize_entry("taskId", &self.id)?;
