@@ -46,13 +46,16 @@ impl Connection {
 
     /// Sends our own response to the client.
     pub(super) fn respond(&self, response: impl Serialize + Send + 'static) {
-        // It blocks while a line of the server is copied. An error means that the client is gone.
-        self.jobs.spawn_blocking(move || -> io::Result<()> {
-            let mut client = BufWriter::new(io::stdout().lock());
-            serde_json::to_writer(&mut client, &response)?;
-            client.write_all(b"\n")?;
-            client.flush()
-        });
+        self.jobs.spawn_blocking(move || write_line(&response));
+    }
+
+    /// Tells the client what its call waits for. Returns once that is written, because the token is
+    /// invalid after the call's response.
+    pub(super) async fn report_progress(&self, token: Value, message: &str) {
+        let params = json!({ "progressToken": token, "progress": 0, "message": message });
+        let notification =
+            json!({ "jsonrpc": "2.0", "method": "notifications/progress", "params": params });
+        let _ = self.jobs.spawn_blocking(move || write_line(&notification)).await;
     }
 
     /// Answers a request of the client with a result.
@@ -70,4 +73,12 @@ impl Connection {
     pub(super) fn respond_with_error(&self, id: Value, error: Value) {
         self.respond(json!({ "jsonrpc": "2.0", "id": id, "error": error }));
     }
+}
+
+/// Blocks while a line of the server is copied. An error means that the client is gone.
+fn write_line(message: &impl Serialize) -> io::Result<()> {
+    let mut client = BufWriter::new(io::stdout().lock());
+    serde_json::to_writer(&mut client, message)?;
+    client.write_all(b"\n")?;
+    client.flush()
 }

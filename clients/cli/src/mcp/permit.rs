@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::{
     check::{ApprovalName, Checked, Checker},
+    json_fields::{child, fields_of},
     log,
 };
 
@@ -74,6 +75,13 @@ impl Call {
             request: Request::NotAsked,
             task_message: String::new(),
         }
+    }
+
+    /// The token with which the client asks for `notifications/progress`.
+    pub(super) fn progress_token(&self) -> Option<Value> {
+        let meta = child(&child(&fields_of(&self.line)?, "params")?, "_meta")?;
+        let token: Value = serde_json::from_str(meta.get("progressToken")?.get()).ok()?;
+        (token.is_string() || token.is_number()).then_some(token)
     }
 }
 

@@ -199,6 +199,14 @@ impl Session {
             return self.connection.respond_with(call.id, task.handle());
         }
 
+        // Otherwise a waiting call looks like a running one, and nobody sees its link.
+        if let Checked::Pending { task_message, .. } = &checked
+            && !call.cancelled.is_cancelled()
+            && let Some(token) = call.progress_token()
+        {
+            self.connection.report_progress(token, task_message).await;
+        }
+
         match self.permits.permit(&mut call, checked).await {
             Ok(Permit { approval: Some(approval), run_lock }) => {
                 let execution = self.execute(&call, to_server).await;
