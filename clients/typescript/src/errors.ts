@@ -142,6 +142,9 @@ export function messageForModel(held: ApprovalError): string {
   if (state === "EXPIRED") {
     return "Not executed: its approval has expired. Call this again to request a new one.";
   }
+  if (reason === "STOPPED" || (held instanceof Closed && held.cancellationCause === "STOP")) {
+    return `Not executed: ${held.message}. Tell the user. Do not work around it.`;
+  }
   if (state === "CANCELLED") {
     return `Not executed: ${held.message}. Do not repeat the call unless the user asks you to.`;
   }
@@ -150,8 +153,19 @@ export function messageForModel(held: ApprovalError): string {
   }
 
   if (held instanceof Pending) return pendingMessageForModel(held);
-  if (held instanceof Denied && held.requestedChange) return `Not executed: ${held.message}`;
+  if (held instanceof Denied) return deniedMessageForModel(held);
   return `Not executed: ${held.message}.`;
+}
+
+function deniedMessageForModel({ approval, message, requestedChange }: Denied): string {
+  if (requestedChange) return `Not executed: ${message}`;
+
+  const { cooldownEndTime: end, decideTime: start } = approval;
+  const allowsRetry = end && end.seconds === start?.seconds && end.nanos === start.nanos;
+  const step = allowsRetry
+    ? "You may ask again once you have addressed the approver's reason."
+    : "Do not repeat it unless the user asks you to.";
+  return `Not executed: ${message}. ${step} Do not work around it.`;
 }
 
 function pendingMessageForModel({ approval, url, blockedReason, requestedChange }: Pending): string {

@@ -27,15 +27,29 @@ def message_for_model(held: ApprovalError) -> str:
         )
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again to request a new one."
+    if reason == "STOPPED" or (isinstance(held, Closed) and held.cancellation_cause == "STOP"):
+        return f"Not executed: {held}. Tell the user. Do not work around it."
     if isinstance(held, Closed) and held.state == "CANCELLED":
         return f"Not executed: {held}. Do not repeat the call unless the user asks you to."
     if reason == "REFUSED_BY_POLICY":
         return f"Not executed: {held}. Do not repeat the call or work around it."
     if isinstance(held, Pending):
         return _pending_message_for_model(held)
-    if isinstance(held, Denied) and held.requested_change:
-        return f"Not executed: {held}"
+    if isinstance(held, Denied):
+        return _denied_message_for_model(held)
     return f"Not executed: {held}."
+
+
+def _denied_message_for_model(denied: Denied) -> str:
+    if denied.requested_change:
+        return f"Not executed: {denied}"
+
+    approval = denied.approval
+    if approval.HasField("cooldown_end_time") and approval.cooldown_end_time == approval.decide_time:
+        step = "You may ask again once you have addressed the approver's reason."
+    else:
+        step = "Do not repeat it unless the user asks you to."
+    return f"Not executed: {denied}. {step} Do not work around it."
 
 
 def _pending_message_for_model(pending: Pending) -> str:
