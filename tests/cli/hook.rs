@@ -29,6 +29,7 @@ pub(super) fn refusal(ran: &CommandOutput) -> &str {
         "permissionDecisionReason": reason,
         "cancel": true,
         "errorMessage": reason,
+        "systemMessage": reason,
     });
     assert_eq!(ran.code, Some(2));
     assert_eq!(serde_json::from_str(&ran.out).ok(), Some(expected));

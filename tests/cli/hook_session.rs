@@ -172,8 +172,9 @@ async fn agent_reads_a_question_when_it_is_asked_and_when_it_repeats_the_call() 
     assert!(woken.err.ends_with("> Dump it first\n"), "{woken:?}");
 
     let repeated = session.gate(&shell("one"), "0s").await;
-    let held = "Held. An approver asked for a change: \"Dump it first\". Change the call, or do \
-        what they asked before you repeat it. Do not work around it.";
+    let held = "Held. An approver asked for a change: \"Dump it first\". If you have not done that \
+        yet, do it or change the call. If you have, do not repeat it now or work around it; \
+        continue with other work, or end your turn.";
     assert_eq!(refusal(&repeated).lines().last(), Some(held));
 }
 

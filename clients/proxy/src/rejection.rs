@@ -2,10 +2,15 @@
 
 use std::collections::HashMap;
 
-use approval_api::ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER};
+use approval_api::{
+    ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER, tool_error},
+    json,
+    next_step::{self, NextStep},
+};
 use approval_client::proto::{HttpHeader, check_http_request_response::Rejection as HttpRejection};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
+use serde_json::{Value, json};
 use tonic::{Code, Status, codegen::Bytes};
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
@@ -135,6 +140,22 @@ impl Rejection {
         Self(Box::new(response))
     }
 
+    /// Turns the proxy's own `unavailable` into a tool result if `body` is a tool call, because MCP
+    /// clients treat a 503 as a broken connection. The authority's rejections already have that
+    /// form.
+    pub(super) fn for_tool_call(mut self, body: &[u8]) -> Self {
+        if self.is(RejectionKind::Unavailable)
+            && let Some(id) = tool_call_id(body)
+            && let Some(Explanation { message, .. }) = self.0.extensions_mut().remove()
+        {
+            let result = tool_error(&next_step::refusal(message, NextStep::TellUser));
+            let response = json!({ "jsonrpc": "2.0", "id": id, "result": result });
+            *self.0.status_mut() = StatusCode::OK;
+            *self.0.body_mut() = Full::from(response.to_string());
+        }
+        self
+    }
+
     /// Gives one of the proxy's own rejections the form that its client reads.
     pub(super) fn in_format(mut self, format: ErrorFormat) -> Self {
         if let Some(Explanation { reason, message }) = self.0.extensions_mut().remove() {
@@ -190,6 +211,15 @@ impl From<HttpRejection> for Rejection {
         *response.headers_mut() = headers.into_iter().filter_map(to_header).collect();
         Self(Box::new(response))
     }
+}
+
+/// The request's id, if the body is a call of an MCP tool.
+fn tool_call_id(body: &[u8]) -> Option<Value> {
+    let message = json::members(json::written(body).ok()?)?;
+    if json::text(message.get("method")?)? != "tools/call" {
+        return None;
+    }
+    serde_json::from_str(message.get("id")?.get()).ok()
 }
 
 /// A header that the authority sets. `None` if it is not valid in HTTP.

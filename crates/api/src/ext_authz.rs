@@ -16,6 +16,10 @@ pub const MAX_WARNING_CHARS: usize = 600;
 /// The longest wait of a status URL. Many clients and load balancers give up after 60 s.
 pub const MAX_STATUS_WAIT: Duration = Duration::from_secs(50);
 
+/// When to retry a pending approval, in seconds. People need longer, and each retry costs a
+/// database read.
+pub const PENDING_RETRY_SECONDS: u64 = 10;
+
 /// The form of an error body. Some clients print an error only in the form of their own API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ErrorFormat {

@@ -20,6 +20,8 @@ pub mod json;
 pub mod money;
 pub mod names;
 #[cfg(feature = "proto")]
+pub mod next_step;
+#[cfg(feature = "proto")]
 pub mod proto;
 #[cfg(feature = "proto")]
 pub mod question;

@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{
-    ask_again::{self, KeySource, RequestEnd},
-    ext_authz::RejectionKind,
-};
+use approval_api::ask_again::{self, KeySource, RequestEnd};
 use approval_core::{
     approval::{CancelCause, State, gate::Consumes},
     error::Error,
@@ -173,5 +170,5 @@ pub(super) fn ended(state: State) -> Rejection {
         return Rejection::repeated("an identical request has used the approval", None);
     }
     let state = state.as_str().to_ascii_lowercase();
-    Rejection::plain(RejectionKind::Refused, format!("the request for approval is {state}"))
+    Rejection::closed(format!("the request for approval is {state}"))
 }

@@ -77,7 +77,7 @@ async fn a_model_reads_that_a_call_waits_for_an_approval() {
     let pending = call().await;
     let id = pending.strip_prefix("Approval ").and_then(|rest| rest.split(' ').next());
     let id = id.unwrap_or_else(|| panic!("{pending}")).to_owned();
-    assert!(pending.contains("Call again with the same arguments"), "{pending}");
+    assert!(pending.contains("Do not repeat the call now"), "{pending}");
     assert_eq!(call().await, pending, "asking again joins it");
     assert_eq!(server.deleted.try_recv().ok(), None, "nothing was deleted");
 

@@ -141,7 +141,8 @@ async fn only_a_poll_runs_the_call_and_overlapping_polls_run_it_once() {
     let task = agent.write("a.txt").await;
     let approval = tools.pending("a.txt").await.id;
     let message = task["statusMessage"].as_str().unwrap();
-    assert!(message.contains("A person must approve") && message.contains(&approval), "{task}");
+    assert!(message.ends_with(&format!("A person must approve request {approval}")), "{task}");
+    assert!(task["taskId"].as_str().unwrap().starts_with("approvalctl-not-run-until-approved-"));
 
     tools.alice.approve(&approval).await;
     assert_eq!(agent.write("a.txt").await["taskId"], task["taskId"]);
@@ -211,14 +212,34 @@ async fn refusal_before_the_poll_ends_the_task_with_a_result_for_the_model() {
 }
 
 #[tokio::test]
-async fn early_cancellation_withdraws_the_request_and_a_late_one_is_passed_on() {
+async fn repeat_of_a_cancelled_task_uses_a_later_approval() {
+    let (tools, _log, mut agent) = start().await;
+    let cancelled = agent.write("a.txt").await;
+    let approval = tools.pending("a.txt").await.id;
+    agent.about("tasks/cancel", &cancelled).await;
+    assert_eq!(agent.ended(&cancelled).await["status"], "cancelled");
+
+    let repeated = agent.write("a.txt").await;
+    assert_ne!(repeated["taskId"], cancelled["taskId"]);
+    tools.alice.approve(&approval).await;
+    assert_eq!(agent.ended(&cancelled).await["status"], "cancelled");
+    assert_eq!(agent.runs().await, 0);
+
+    agent.until_forwarded(&repeated, "tools/call").await;
+    assert_eq!(agent.runs().await, 1);
+    assert_eq!(tools.alice.state(&approval).await, ApprovalState::Consumed);
+    assert_eq!(tools.alice.listed().await.len(), 1);
+}
+
+#[tokio::test]
+async fn early_cancellation_runs_nothing_and_a_late_one_is_passed_on() {
     let (tools, _log, mut agent) = start().await;
     let task = agent.write("a.txt").await;
     let approval = tools.alice.approve(&tools.pending("a.txt").await.id).await.id;
 
     assert_eq!(agent.about("tasks/cancel", &task).await["result"]["resultType"], "complete");
     assert_eq!(agent.ended(&task).await["status"], "cancelled");
-    assert_eq!(tools.alice.state(&approval).await, ApprovalState::Withdrawn);
+    assert_eq!(tools.alice.state(&approval).await, ApprovalState::Approved);
     assert_eq!(agent.runs().await, 0);
 
     let (task, approval, forwarded) = agent.running(&tools, "b.txt").await;
@@ -242,10 +263,9 @@ async fn cancellation_during_the_consumption_runs_nothing() {
     agent.about("tasks/get", &task).await;
     tools.database.until_a_lock_is_waited_for().await;
 
-    agent.peer.send(modern("tasks/cancel", json!({ "taskId": task["taskId"] }))).await;
+    agent.about("tasks/cancel", &task).await;
     assert_eq!(agent.about("tasks/get", &task).await["result"]["status"], "working");
     drop(block);
-    agent.response().await;
 
     assert_eq!(agent.ended(&task).await["status"], "cancelled");
     assert_eq!(tools.alice.until_reported(&approval).await, OperationResult::Failed);
@@ -317,7 +337,7 @@ async fn kill_between_any_two_steps_never_runs_the_tool_twice() {
     for (step, expected_runs) in [
         ("held", 0),
         ("approved", 1),
-        ("cancelled", 0),
+        ("cancelled", 1),
         ("consumed", 0),
         ("forwarded", 1),
         ("answered", 1),
@@ -413,7 +433,7 @@ async fn outage_before_or_during_the_consumption_leaves_the_task_working_and_kee
 }
 
 #[tokio::test]
-async fn other_clients_and_calls_beyond_the_limit_are_told_to_call_again() {
+async fn other_clients_and_calls_beyond_the_limit_get_no_task() {
     let policy = super::policy().set("defaults.max_pending", 100);
     let tools = GatedTools::with_policy(&policy).await;
     let log = NamedTempFile::new().unwrap();
@@ -421,7 +441,7 @@ async fn other_clients_and_calls_beyond_the_limit_are_told_to_call_again() {
     let task = agent.write("a.txt").await;
 
     let undeclared = agent.peer.exchange(call(1, "write", json!({ "path": "a.txt" }))).await;
-    assert!(text(&undeclared).contains("Call again"), "{undeclared}");
+    assert!(text(&undeclared).contains("Give the user"), "{undeclared}");
     let mut poll = modern("tasks/get", json!({ "taskId": task["taskId"] }));
     poll["params"]["_meta"].take();
     assert_eq!(agent.peer.exchange(poll).await["error"]["code"], -32021);
@@ -430,7 +450,37 @@ async fn other_clients_and_calls_beyond_the_limit_are_told_to_call_again() {
         agent.write(&format!("{number}.txt")).await;
     }
     let beyond = agent.request("tools/call", write("b.txt")).await;
-    assert!(text(&beyond).contains("Call again"), "{beyond}");
+    assert!(text(&beyond).contains("Give the user"), "{beyond}");
     assert_eq!(agent.write("a.txt").await["taskId"], task["taskId"]);
     agent.peer.passes(&call(2, "read_file", json!({}))).await;
+}
+
+#[tokio::test]
+async fn oldest_task_that_was_cancelled_or_read_makes_room_and_an_unread_result_stays() {
+    let policy = super::policy().set("defaults.max_pending", 100);
+    let tools = GatedTools::with_policy(&policy).await;
+    let log = NamedTempFile::new().unwrap();
+    let mut agent = Agent::start(&tools, &log);
+
+    let (unread, approval, forwarded) = agent.running(&tools, "unread").await;
+    agent.reply(&forwarded, "result", content("written")).await;
+    tools.alice.until_reported(&approval).await;
+    let read = agent.write("denied").await;
+    tools.alice.deny(&tools.pending("denied").await.id).await;
+    agent.ended(&read).await;
+    let cancelled = agent.write("cancelled").await;
+    agent.about("tasks/cancel", &cancelled).await;
+    for number in 3..64 {
+        agent.write(&format!("{number}.txt")).await;
+    }
+
+    for (path, dropped) in [("a.txt", read), ("b.txt", cancelled)] {
+        agent.write(path).await;
+        assert_eq!(agent.about("tasks/get", &dropped).await["error"]["code"], -32602, "{path}");
+    }
+
+    let beyond = agent.request("tools/call", write("c.txt")).await;
+    assert!(text(&beyond).contains("is pending"), "{beyond}");
+    assert_eq!(agent.ended(&unread).await["result"], content("written"));
+    agent.write("c.txt").await;
 }

@@ -130,17 +130,51 @@ async fn waiting_call_asks_again_after_a_failover() {
 #[tokio::test]
 async fn model_reads_the_question_in_the_denial_and_when_it_repeats_the_call() {
     let tools = GatedTools::new().await;
-    let question = "An approver asked for a change: \"Dump it first\". Change the call, or do what \
-        they asked before you repeat it.";
+    let question = "An approver asked for a change: \"Dump it first\".";
     let mut waiting = tools.around_cat(&[]);
     waiting.send(write(1, "a.txt")).await;
 
     tools.alice.ask_for_change(&tools.pending("a.txt").await.id, "Dump it first").await;
     let denial = waiting.receive().await;
-    assert_eq!(text(&denial), format!("This attempt was not executed. {question}"));
+    let step =
+        "Change the call, or do what they asked before you repeat it. Do not work around it.";
+    assert_eq!(text(&denial), format!("This attempt was not executed. {question} {step}"));
 
     let repeated = tools.around_cat(&["--wait", "0s"]).exchange(write(2, "a.txt")).await;
-    assert!(text(&repeated).ends_with(question), "{repeated}");
+    assert!(
+        text(&repeated).contains(&format!("{question} If you have not done that yet")),
+        "{repeated}"
+    );
+}
+
+#[tokio::test]
+async fn waiting_call_with_a_progress_token_gets_its_link_once_before_the_answer() {
+    let Fixture { server, alice, .. } =
+        Fixture::start_with(|server| server.policy(&policy()).inbox()).await;
+    let token = Token::of("backend");
+    let address = server.address.to_string();
+    let with_token = |mut call: Value, token: Value| {
+        call["params"]["_meta"] = json!({ "progressToken": token });
+        call
+    };
+
+    let mut waiting = Peer::start(wrapper(&address, &token, &["--wait", "1h"], &["cat"]));
+    waiting.passes(&with_token(read(1), json!(6))).await;
+    let held = with_token(write(2, "a.txt"), json!(7));
+    let progress = waiting.exchange(&held).await;
+    let id = alice.newest().await.id;
+    assert_eq!(progress["method"], "notifications/progress");
+    assert_eq!(progress["params"]["progressToken"], 7);
+    assert_eq!(progress["params"]["progress"], 0);
+    let message = progress["params"]["message"].as_str().unwrap();
+    assert!(message.ends_with(&format!("/approvals/{id}")), "{message}");
+    alice.approve(&id).await;
+    assert_eq!(waiting.receive().await, held);
+
+    let mut hasty = Peer::start(wrapper(&address, &token, &["--wait", "0s"], &["cat"]));
+    let progress = hasty.exchange(with_token(write(1, "b.txt"), json!("t"))).await;
+    assert_eq!(progress["params"]["progressToken"], "t");
+    assert!(text(&hasty.receive().await).contains("is pending"));
 }
 
 #[tokio::test]
@@ -165,13 +199,17 @@ async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed
     let withdrawal = WithdrawApprovalRequest { approval_id, ..Default::default() };
     let mut backend = tools.server.caller("backend").await;
     backend.approvals.withdraw_approval(withdrawal).await.unwrap();
-    assert!(text(&client.receive().await).contains("it is withdrawn"));
+    assert!(text(&client.receive().await).contains("it is withdrawn. Do not repeat it unless"));
 
     client.send(write(2, "b.txt")).await;
     tools.pending("b.txt").await;
     tools.alice.stop("", "sam").await.unwrap();
-    assert!(text(&client.receive().await).starts_with("This attempt was not executed"));
-    assert_eq!(text(&client.exchange(read(3)).await), "This attempt was not executed: stopped.");
+    let step = "Tell the user. Do not work around it.";
+    let ended = client.receive().await;
+    assert!(text(&ended).starts_with("This attempt was not executed"), "{ended}");
+    assert!(text(&ended).ends_with(step), "{ended}");
+    let allowed = client.exchange(read(3)).await;
+    assert_eq!(text(&allowed), format!("This attempt was not executed: stopped. {step}"));
     tools.around_cat(&["--user", "kim"]).passes(&read(1)).await;
     assert_eq!(tools.alice.listed().await.len(), 2);
 }
@@ -415,7 +453,7 @@ reason = "it is a system file"
     ] {
         let response = client.exchange(refused).await;
         assert!(
-            text(&response).ends_with(&format!("the policy refuses it: {reason}")),
+            text(&response).contains(&format!("the policy refuses it: {reason}. Nobody can")),
             "{response}"
         );
         assert_eq!(response["result"]["isError"], true);

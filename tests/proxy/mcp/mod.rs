@@ -22,6 +22,7 @@ use tokio::{
 mod both_paths;
 mod held_tasks;
 mod holding;
+mod next_steps;
 mod reference_servers;
 mod task_clients;
 mod tasks;

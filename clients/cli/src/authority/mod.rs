@@ -134,18 +134,27 @@ impl Authority {
     /// The failure of a request for approval. If a role is missing, it names the workspaces in
     /// which the credential may ask.
     pub(super) async fn request_failure(&self, error: Error) -> CommandFailure {
-        if error.reason() == "ROLE_MISSING"
-            && let Ok(status) = self.status().await
-        {
-            let roles = status.roles.iter().filter(|binding| binding.role == "requester");
-            let workspaces: Vec<String> =
-                roles.flat_map(|binding| &binding.workspace_ids).map(|id| quoted(id)).collect();
-            if !workspaces.is_empty() && workspaces.iter().all(|id| *id != quoted("*")) {
-                let advice = format!("this credential can request in {}", workspaces.join(", "));
-                return CommandFailure::from(error).with_advice(&advice);
-            }
+        match self.where_to_request(&error).await {
+            Some(advice) => CommandFailure::from(error).with_advice(&advice),
+            None => self.failure(error),
         }
-        self.failure(error)
+    }
+
+    /// After a request that lacked a role, a clause that names the workspaces in which the
+    /// credential may ask. `None` after other errors, or if it may ask in none or in all.
+    pub(super) async fn where_to_request(&self, error: &Error) -> Option<String> {
+        if error.reason() != "ROLE_MISSING" {
+            return None;
+        }
+
+        let status = self.status().await.ok()?;
+        let roles = status.roles.iter().filter(|binding| binding.role == "requester");
+        let workspaces: Vec<String> =
+            roles.flat_map(|binding| &binding.workspace_ids).map(|id| quoted(id)).collect();
+        if workspaces.is_empty() || workspaces.contains(&quoted("*")) {
+            return None;
+        }
+        Some(format!("this credential can request in {}", workspaces.join(", ")))
     }
 
     /// Returns the policy's settings for an action. Empty if the policy does not list it.

@@ -131,7 +131,7 @@ impl GateArgs {
             let key = Uuid::new_v4().to_string();
             let response = match authority.gate.require_with_key(&request, &key).await {
                 Ok(response) => response,
-                Err(error) => return Err(authority.request_failure(error).await),
+                Err(error) => return Ok(Verdict::Refuse(message::failed(&authority, error).await)),
             };
             let url = response.url.clone();
             let blocked_reason = response.blocked_reason.clone();
@@ -160,7 +160,7 @@ impl GateArgs {
                 Err(error) if should_ask_again(&error, KeySource::Generated) => {
                     *notice = Some(ask_again::NOTICE);
                 }
-                Err(error) => return Err(authority.failure(error)),
+                Err(error) => return Ok(Verdict::Refuse(message::failed(&authority, error).await)),
             }
         };
 
@@ -267,7 +267,7 @@ async fn check_branch(
     id: &str,
 ) -> Result<(), CommandFailure> {
     if git::starting_branch(call)? == call.starting_branch
-        || authority.get(id).await?.state() == ApprovalState::Denied
+        || authority.get(id).await.is_ok_and(|approval| approval.state() == ApprovalState::Denied)
     {
         return Ok(());
     }

@@ -1,24 +1,30 @@
 //! The messages that the model reads.
 
-use std::io::{self, Write};
+use std::{
+    fmt::Display,
+    io::{self, Write},
+};
 
 use approval_api::{
     escape::{Sentence, Visible, is_blank, prose},
+    next_step::{self, NextStep},
     question,
 };
-use approval_client::proto::{Approval, Decision, context::context};
+use approval_client::{
+    Error,
+    proto::{Approval, CancellationCause, Decision, context::context},
+};
 use approval_display as display;
 use serde_json::json;
 
 use super::secrets::has_placeholder;
-use crate::output::describe::{after, operation};
+use crate::{
+    authority::Authority,
+    exit::CommandFailure,
+    output::describe::{after, operation},
+};
 
 pub(super) const WAITING: &str = "Waiting for approval";
-
-const HELD: &str =
-    "Held. Do not repeat it now or work around it; continue with other work, or end your turn.";
-
-const NO_WORKAROUND: &str = "Do not work around it.";
 
 const REPEAT: &str = "Repeat this call, unchanged and in the same directory, if it is still \
     wanted. This message grants no permission: the hook will check the call again, and let it run \
@@ -34,10 +40,11 @@ const MAX_QUOTED_CALL_BYTES: usize = 2_000;
 /// Claude Code shows its user only the first line of a refusal, so that line has the link.
 pub(super) fn held(approval: &Approval, url: &str) -> String {
     let request = operation(approval) + &after("; ", &display::progress(approval));
-    let advice = match (question::of(approval), question::sentences(approval, question::ADVICE)) {
-        (Some(_), Some(question)) => format!("Held. {question} {NO_WORKAROUND}"),
-        (None, Some(denial)) => format!("{denial}\n{HELD}"),
-        (_, None) => HELD.to_owned(),
+    let step = NextStep::EndTurn;
+    let advice = match question::sentences(approval, &step.after_question()) {
+        Some(question) if question::of(approval).is_some() => format!("Held. {question}"),
+        Some(denial) => format!("{denial}\nHeld. {step}"),
+        None => format!("Held. {step}"),
     };
     match url {
         "" => format!("{WAITING}: {request}\n{advice}"),
@@ -46,26 +53,41 @@ pub(super) fn held(approval: &Approval, url: &str) -> String {
 }
 
 pub(super) fn unapprovable(approval: &Approval, blocked_reason: &str) -> String {
-    format!("{} cannot be approved: {}\n{HELD}", operation(approval), Visible(blocked_reason))
+    let step = NextStep::TellUser;
+    format!("{} cannot be approved: {}\n{step}", operation(approval), Visible(blocked_reason))
 }
 
 /// An empty `reason` is left out.
 pub(super) fn denied(approval: &Approval, reason: &str) -> String {
     let who = question::author(approval.is_decided_by_reviewer());
-    let advice = if approval.change_requested && reason.is_empty() {
-        format!("{who} asked for a change. Repeat the call to read it. {NO_WORKAROUND}")
-    } else if approval.change_requested {
-        format!("{who} asked for a change. {} {NO_WORKAROUND}", question::ADVICE)
-    } else if display::allows_retry(approval) {
-        format!(
-            "Denied. You may ask again once you have addressed the approver's reason. \
-            {NO_WORKAROUND}"
-        )
+    let step = NextStep::after_denial(approval, display::allows_retry(approval));
+    let advice = if !approval.change_requested {
+        format!("Denied. {step}")
+    } else if reason.is_empty() {
+        format!("{who} asked for a change. Repeat the call to read it. {}", NextStep::NoWorkaround)
     } else {
-        "Denied. Do not repeat it or work around it; continue with other work, or end your turn."
-            .to_owned()
+        format!("{who} asked for a change. {step}")
     };
     format!("{advice}\n{}{}", operation(approval), quotation(who, reason))
+}
+
+pub(super) fn not_executed(why: impl Display, step: NextStep<'_>) -> String {
+    next_step::refusal(format_args!("approvalctl: not executed: {why}"), step)
+}
+
+/// The message for a failed call to the gate. Unlike the other commands' messages, it has no advice
+/// for operators.
+pub(super) async fn failed(authority: &Authority, error: Error) -> String {
+    let step = NextStep::after_error(&error.reason(), error.cancellation_cause().as_deref());
+    let workspaces = authority.where_to_request(&error).await.unwrap_or_default();
+    let why = match &error {
+        Error::Unauthenticated(_) => "the hook's credential is unknown or has expired".to_owned(),
+        Error::Refused(status) | Error::Unavailable(status) if !error.reason().is_empty() => {
+            Sentence(status.message()).to_string()
+        }
+        _ => CommandFailure::from(error).message().to_owned(),
+    };
+    not_executed(why + &after("; ", &workspaces), step)
 }
 
 /// The message for a held call whose request a failover or a restore has ended. `request` names it.
@@ -90,8 +112,11 @@ pub(super) fn repeat(approval: &Approval) -> String {
 
 /// The message for a request that has expired, or was withdrawn, revoked or cancelled.
 pub(super) fn closed(approval: &Approval, state: &str) -> String {
-    let advice = "Do not repeat it unless the user asks you to.";
-    format!("Not approved: the request {state}. {advice}\n{}", operation(approval))
+    let step = match approval.cancellation.as_ref().map(|cancellation| cancellation.cause()) {
+        Some(CancellationCause::Stop) => NextStep::TellUser,
+        Some(_) | None => NextStep::RepeatOnlyIfAsked,
+    };
+    format!("Not approved: the request {state}. {step}\n{}", operation(approval))
 }
 
 /// The approvers' comments. Empty if there are none.

@@ -10,6 +10,7 @@ use std::{
     panic, process,
 };
 
+use approval_api::next_step::NextStep;
 use clap::{Parser, Subcommand, error::ErrorKind};
 use serde_json::json;
 
@@ -106,14 +107,17 @@ fn run_gate(
 ) -> Result<(), CommandFailure> {
     // With Rust's default panic exit code, agents would run the call.
     panic::set_hook(Box::new(|panic| {
-        refuse(&not_executed(panic));
+        refuse(&cannot_check(panic));
         process::exit(BLOCKING_EXIT as i32)
     }));
     refuse(&match gate.map(|gate| gate.run(connection)) {
         Some(Ok(gate::Verdict::Allow)) => return Ok(()),
         Some(Ok(gate::Verdict::Refuse(reason))) => reason,
-        Some(Err(failure)) => not_executed(failure.message()),
-        None => not_executed("--workspace is required"),
+        Some(Err(failure)) if failure.exit == Exit::StateChanged => {
+            message::not_executed(failure.message(), NextStep::NoWorkaround)
+        }
+        Some(Err(failure)) => cannot_check(failure.message()),
+        None => cannot_check("--workspace is required"),
     });
     Err(CommandFailure::already_reported(BLOCKING_EXIT))
 }
@@ -141,9 +145,9 @@ pub fn exit_if_run_by_agent(arguments: &[OsString], error: &clap::Error) {
         [_, "hook", ..] => {
             refuse(&match error.kind() {
                 ErrorKind::DisplayHelp => {
-                    not_executed("--help cannot be combined with other arguments")
+                    cannot_check("--help cannot be combined with other arguments")
                 }
-                _ => not_executed(error.to_string().trim_end()),
+                _ => cannot_check(error.to_string().trim_end()),
             });
             process::exit(BLOCKING_EXIT as i32)
         }
@@ -151,8 +155,9 @@ pub fn exit_if_run_by_agent(arguments: &[OsString], error: &clap::Error) {
     }
 }
 
-fn not_executed(why: impl std::fmt::Display) -> String {
-    format!("approvalctl: not executed: {why}")
+/// The refusal of a hook that cannot do its work. The model must not repair its own gate.
+fn cannot_check(why: impl std::fmt::Display) -> String {
+    message::not_executed(why, NextStep::TellUser)
 }
 
 /// Prints a refusal in the formats of all agents at once. The caller must then exit with 2.
@@ -166,6 +171,9 @@ fn refuse(reason: &str) {
         "permissionDecisionReason": reason,
         "cancel": true,
         "errorMessage": reason,
+        // For the user. Gemini CLI 0.72.0 otherwise shows only "Hook(s) failed", and Claude Code
+        // 2.1 only the first line.
+        "systemMessage": reason,
     });
     // If the stream is closed, the exit code still refuses the call.
     if !io::stdout().is_terminal() {

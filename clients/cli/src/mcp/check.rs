@@ -1,13 +1,13 @@
-//! The calls to the authority: `CheckToolCall` for a line of the client, `ReportResult` and
-//! `WithdrawApproval`.
+//! The calls to the authority: `CheckToolCall` for a line of the client, and `ReportResult`.
 
 use std::time::Duration;
 
 use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
+    next_step::{self, NextStep},
     proto::{
-        NAMESPACE_KEY, OperationResult, ReportResultRequest, WithdrawApprovalRequest,
+        NAMESPACE_KEY, OperationResult, ReportResultRequest,
         v1alpha::{CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
     },
 };
@@ -62,7 +62,7 @@ pub(super) enum Checked {
     Pending {
         approval: ApprovalName,
         message: String,
-        /// The status of the call if it becomes a task.
+        /// The call's status for the user, while it waits or is a task.
         task_message: String,
     },
     /// A check that may consume would pass: through this approval, or else through a case or a
@@ -79,12 +79,12 @@ pub(super) enum Checked {
 
 impl Checked {
     pub(super) fn refused(why: impl std::fmt::Display) -> Self {
-        Self::Refused { message: not_executed(why) }
+        Self::Refused { message: not_executed(why, NextStep::TellUser) }
     }
 }
 
-pub(super) fn not_executed(why: impl std::fmt::Display) -> String {
-    format!("This attempt was not executed: {why}.")
+pub(super) fn not_executed(why: impl std::fmt::Display, step: NextStep<'_>) -> String {
+    next_step::refusal(format_args!("This attempt was not executed: {why}"), step)
 }
 
 impl Checker {
@@ -128,7 +128,7 @@ impl Checker {
                 Checked::Lost { message: response.explanation }
             }
             Ok(response) => read(response),
-            Err(error) => self.read_error(error, consumes),
+            Err(error) => self.read_error(error, consumes).await,
         }
     }
 
@@ -150,9 +150,15 @@ impl Checker {
     }
 
     /// Logs why the check failed, and words that for the model.
-    fn read_error(&self, error: Error, consumes: Consumes) -> Checked {
+    async fn read_error(&self, error: Error, consumes: Consumes) -> Checked {
         let server = &self.authority.server;
         log(format_args!("{server}: {}", Sentence(&error.to_string())));
+
+        if let Some(workspaces) = self.authority.where_to_request(&error).await {
+            // The policy may have put the tool into another namespace.
+            let namespace = self.authority.in_namespace();
+            return Checked::refused(format_args!("{error}; {namespace}, {workspaces}"));
+        }
 
         let unreachable = format!("the approval authority at {server} cannot be reached");
         let why = match (error, consumes) {
@@ -163,20 +169,7 @@ impl Checker {
             (error @ Error::Unauthenticated(_), _) => error.to_string(),
             (error, _) => return Checked::refused(error),
         };
-        Checked::Unavailable { message: not_executed(why) }
-    }
-
-    /// Withdraws the request of a cancelled task. A failure is logged.
-    pub(super) async fn withdraw(&self, approval: &ApprovalName) -> Result<(), Error> {
-        let id = approval.id;
-        let request = WithdrawApprovalRequest {
-            namespace: approval.namespace.clone(),
-            approval_id: id.to_string(),
-            reason: "the MCP client cancelled its task".to_owned(),
-        };
-        self.authority.gate.withdraw_approval(request).await.map(drop).inspect_err(|error| {
-            log(format_args!("cannot withdraw {id}: {}", Sentence(&error.to_string())));
-        })
+        Checked::Unavailable { message: not_executed(why, NextStep::TellUser) }
     }
 
     /// Reports the result of an approved call. A failure is only logged.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use approval_api::{escape::Sentence, json};
+use approval_api::{escape::Sentence, json, next_step::NextStep};
 use approval_routes::StdioMessage;
 use serde_json::{Value, json, value::RawValue};
 use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
@@ -85,7 +85,9 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
         Ok(StdioMessage::ToolCall { id, name, arguments, others }) => {
             let room = match session.backlog.reserve_checked(&line) {
                 Ok(room) => room,
-                Err(why) => return session.fail_call(&id, &not_executed(why)),
+                Err(why) => {
+                    return session.fail_call(&id, &not_executed(why, NextStep::NoWorkaround));
+                }
             };
             let warning = session.warning(&name, arguments);
             let fingerprint =

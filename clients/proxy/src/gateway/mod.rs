@@ -372,6 +372,7 @@ impl Exchange {
     }
 
     fn reject(self, rejection: Rejection) -> Reply {
+        let rejection = rejection.for_tool_call(&self.request.body.checked());
         self.request.body.discard();
         reject(self.record, rejection)
     }

@@ -1,11 +1,14 @@
 //! The rejection for each refusal of the routes, and for each error of the gate.
 
-use approval_api::ext_authz::RejectionKind;
+use approval_api::{
+    ext_authz::{PENDING_RETRY_SECONDS, RejectionKind},
+    next_step::NextStep,
+};
 use approval_core::error::Error;
 use approval_routes::{Refusal, RefusalKind};
 use approval_service::proto::grpc_status;
 
-use super::{PENDING_RETRY_SECONDS, Rejection};
+use super::Rejection;
 use crate::wait::request_end;
 
 impl From<Refusal> for Rejection {
@@ -24,10 +27,15 @@ impl From<Error> for Rejection {
     fn from(error: Error) -> Self {
         let why = grpc_status::message(&error);
         let request_end = request_end(&error);
+        let next_step = NextStep::after_error(error.kind_and_reason().1, error.cancellation());
         let rejection = match error {
             Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
-            Error::RoleMissing
-            | Error::ActionUnknown(_)
+            // The wrapper gets the error, which names the role. A proxy's clients must not read it.
+            Error::RoleMissing => Self {
+                failure: Some(Box::new(Error::RoleMissing)),
+                ..Self::plain(RejectionKind::Refused, why)
+            },
+            Error::ActionUnknown(_)
             | Error::Stopped { .. }
             | Error::Cancelled(_)
             | Error::WorkspaceDeleted => Self::plain(RejectionKind::Refused, why),
@@ -44,6 +52,6 @@ impl From<Error> for Rejection {
             // Every error refuses the request. The arms above only choose a better message.
             error => Self { failure: Some(Box::new(error)), ..Self::unavailable(why) },
         };
-        Self { request_end, ..rejection }
+        Self { next_step, request_end, ..rejection }
     }
 }

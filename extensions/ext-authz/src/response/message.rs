@@ -2,8 +2,12 @@
 //! operation never ran if an earlier attempt may have passed. A library can retry without its
 //! caller's knowledge, so that is always possible.
 
-use approval_api::ext_authz::{ErrorFormat, MAX_STATUS_WAIT};
-use approval_api::{escape::Sentence, ext_authz::RejectionKind};
+use approval_api::{
+    escape::Sentence,
+    ext_authz::{ErrorFormat, MAX_STATUS_WAIT, RejectionKind},
+    next_step::{self, NextStep},
+    question,
+};
 use approval_core::approval::OperationResult;
 
 use super::{ApprovalSummary, Earlier, Hints, Rejection};
@@ -70,10 +74,18 @@ impl Rejection {
 
     /// The message in an HTTP body, for people and models.
     pub(super) fn http_message(&self) -> String {
-        let can_be_approved = self.kind == RejectionKind::Pending && self.blocked_reason.is_empty();
-        let approval = match self.approval.as_deref() {
-            Some(approval) if can_be_approved => approval,
-            Some(_) | None => return self.message(),
+        let advice = if self.is_change_requested() && self.blocked_reason.is_empty() {
+            format!(" {}", question::ADVICE)
+        } else {
+            String::new()
+        };
+        let Some(approval) = self.approvable() else {
+            return match self.retry_after {
+                Some(seconds @ 1..) if advice.is_empty() && self.kind != RejectionKind::Pending => {
+                    format!("{} Do not call again within {seconds} seconds.", self.problem())
+                }
+                Some(_) | None => self.problem() + &advice,
+            };
         };
 
         let ApprovalSummary { id, namespace, url, status_url, .. } = approval;
@@ -91,38 +103,60 @@ impl Rejection {
             "Repeat the same request once a person has approved it"
         };
         format!(
-            "This attempt was not executed, because this request needs an approval.{}{}{waiting} \
-             {next_step} {place}",
+            "This attempt was not executed, because this request needs an approval.{}{advice}{}\
+             {waiting} {next_step} {place}",
             approval.sentences(),
             self.hints.sentences()
         )
     }
 
-    /// The status of a pending tool call that the wrapper keeps as a task.
+    /// The result of a tool call, for a model.
+    pub(super) fn tool_message(&self) -> String {
+        let problem = self.problem();
+        match self.approvable() {
+            Some(ApprovalSummary { id, url, is_change_requested: true, .. }) => {
+                format!("{problem} {}", NextStep::share(id, url).after_question())
+            }
+            Some(ApprovalSummary { id, url, .. }) => {
+                next_step::refusal(problem, NextStep::share(id, url))
+            }
+            // It asks for a repeat, so there is nothing to work around.
+            None if self.kind == RejectionKind::Ready => problem,
+            None => next_step::refusal(problem, self.next_step),
+        }
+    }
+
+    /// The status of a tool call that waits in the wrapper. It is for people, but some clients pass
+    /// it to their model, so it has no command that approves.
     pub(super) fn task_message(&self) -> Option<String> {
-        let approval = self.approval.as_deref().filter(|_| self.kind == RejectionKind::Pending)?;
-        let ApprovalSummary { id, namespace, url, .. } = approval;
+        if self.kind != RejectionKind::Pending {
+            return None;
+        }
+        let approval = self.approval.as_deref()?;
+        let ApprovalSummary { id, url, .. } = approval;
         if !self.blocked_reason.is_empty() {
             let why = &self.blocked_reason;
             return Some(format!("Approval {id} is pending, but it cannot be approved: {why}."));
         }
+
+        let what = if url.is_empty() { format!("request {id}") } else { format!("it at {url}") };
         Some(format!(
-            "This call has not run yet.{} A person must approve it {}",
-            approval.sentences(),
-            approval_place(namespace, id, url)
+            "This call has not run yet.{} A person must approve {what}",
+            approval.sentences()
         ))
     }
 
-    /// The message for a model.
-    pub(super) fn message(&self) -> String {
+    /// The pending request, unless nobody can approve it.
+    fn approvable(&self) -> Option<&ApprovalSummary> {
+        let can_be_approved = self.kind == RejectionKind::Pending && self.blocked_reason.is_empty();
+        self.approval.as_deref().filter(|_| can_be_approved)
+    }
+
+    /// Why the request has not passed, without a next step.
+    fn problem(&self) -> String {
         let Self { reason, .. } = self;
         let id = self.approval.as_ref().map_or("", |about| &about.id);
-        let wait = match self.retry_after {
-            Some(0) | None => String::new(),
-            Some(seconds) => format!(" Do not call again within {seconds} seconds."),
-        };
         let verdicts = self.approval.as_deref().map(ApprovalSummary::sentences).unwrap_or_default();
-        let details = verdicts + &self.hints.sentences();
 
         match self.kind {
             RejectionKind::Pending if !self.blocked_reason.is_empty() => format!(
@@ -130,20 +164,18 @@ impl Rejection {
                  executed.",
                 self.blocked_reason
             ),
-            RejectionKind::Pending if self.is_change_requested() => {
-                format!("Approval {id} is pending. This attempt was not executed.{details}")
-            }
+            // A question comes last, because the next step refers to it.
             RejectionKind::Pending => format!(
-                "Approval {id} is pending. This attempt was not executed. Call again with the same \
-                 arguments after a person has approved it.{details}"
+                "Approval {id} is pending. This attempt was not executed.{}{verdicts}",
+                self.hints.sentences()
             ),
             RejectionKind::Denied if self.is_change_requested() => {
-                format!("This attempt was not executed.{details}")
+                format!("This attempt was not executed.{verdicts}")
             }
             RejectionKind::Denied => {
                 let by_reviewer = self.approval.as_ref().is_some_and(|about| about.by_reviewer);
                 let who = if by_reviewer { "A program" } else { "A person" };
-                format!("{who} denied this call: {reason}. This attempt was not executed.{wait}")
+                format!("{who} denied this call: {reason}. This attempt was not executed.")
             }
             // The gate is not asked about a refused route, so nothing is known of earlier attempts.
             RejectionKind::RefusedByPolicy => {
@@ -155,7 +187,7 @@ impl Rejection {
             | RejectionKind::Invalid
             | RejectionKind::Incomplete
             | RejectionKind::TooMany
-            | RejectionKind::Unavailable => self.refusal() + &wait,
+            | RejectionKind::Unavailable => self.refusal(),
         }
     }
 

@@ -5,7 +5,11 @@ use std::{collections::HashMap, time::Duration};
 
 use approval_api::{
     ask_again::RequestEnd,
-    ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER, tool_error},
+    ext_authz::{
+        APPROVAL_ID_HEADER, ErrorFormat, PENDING_RETRY_SECONDS, RejectionKind, STATUS_HEADER,
+        tool_error,
+    },
+    next_step::NextStep,
     proto::{self, HttpHeader, check_http_request_response::Rejection as HttpRejection},
     question,
 };
@@ -45,10 +49,6 @@ const RETRY_HEADERS: [&str; 6] = [
     "x-envoy-hedge-on-per-try-timeout",
 ];
 
-/// When to retry a pending approval, in seconds. People need longer, and each retry costs a
-/// database read.
-const PENDING_RETRY_SECONDS: u64 = 10;
-
 /// When to try again after a transient failure, in seconds.
 const FAILURE_RETRY_SECONDS: u64 = 1;
 
@@ -80,6 +80,22 @@ fn codes(kind: RejectionKind) -> (u16, Code) {
     }
 }
 
+/// The next step for a model, if nothing but the kind of the rejection is known.
+fn usual_step(kind: RejectionKind) -> NextStep<'static> {
+    match kind {
+        RejectionKind::Pending
+        | RejectionKind::Refused
+        | RejectionKind::TooMany
+        | RejectionKind::Unavailable => NextStep::TellUser,
+        RejectionKind::Denied => NextStep::RepeatOnlyIfAsked,
+        RejectionKind::RefusedByPolicy => NextStep::NeverRepeat,
+        RejectionKind::Ready
+        | RejectionKind::Repeated
+        | RejectionKind::Invalid
+        | RejectionKind::Incomplete => NextStep::NoWorkaround,
+    }
+}
+
 /// The approval that a response is about.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ApprovalSummary {
@@ -95,7 +111,7 @@ pub(super) struct ApprovalSummary {
     is_change_requested: bool,
     /// Whether a program has decided it.
     by_reviewer: bool,
-    /// See [`question::sentences`].
+    /// See [`question::sentences`]. It has no advice, which depends on the reader.
     question_or_denial: Option<String>,
     /// See [`approval_display::progress`].
     progress: String,
@@ -112,7 +128,8 @@ impl ApprovalSummary {
             status_url: String::new(),
             is_change_requested: question::of(approval).is_some(),
             by_reviewer: approval.is_decided_by_reviewer(),
-            question_or_denial: question::sentences(approval, question::ADVICE),
+            question_or_denial: question::sentences(approval, "")
+                .map(|said| said.trim_end().to_owned()),
             progress: approval_display::progress(approval),
         })
     }
@@ -132,7 +149,9 @@ pub(super) struct Rejection {
     hints: Box<Hints>,
     retry_after: Option<u64>,
     earlier: Earlier,
-    /// Set if the gate could not decide.
+    /// What a model should do about a tool call, unless it only has to wait for a decision.
+    next_step: NextStep<'static>,
+    /// Set if the gate could not decide, or the caller may not ask it.
     failure: Option<Box<Error>>,
     /// What became of the approval that the check has named.
     pub(super) request_end: RequestEnd,
@@ -184,6 +203,7 @@ impl Rejection {
             hints: Box::default(),
             retry_after: None,
             earlier: Earlier::Nothing,
+            next_step: usual_step(kind),
             failure: None,
             request_end: RequestEnd::Other,
         }
@@ -268,8 +288,14 @@ impl Rejection {
         Self {
             approval: Some(ApprovalSummary::of(approval)),
             retry_after: seconds.try_into().ok(),
+            next_step: NextStep::after_denial(approval, approval_display::allows_retry(approval)),
             ..Self::plain(RejectionKind::Denied, approval.denial_reason())
         }
+    }
+
+    /// The rejection of a request whose approval was closed without a verdict or a use.
+    pub(super) fn closed(why: String) -> Self {
+        Self { next_step: NextStep::RepeatOnlyIfAsked, ..Self::plain(RejectionKind::Refused, why) }
     }
 
     /// The rejection of an ungated request while everything is stopped. Its sender need not know
@@ -309,7 +335,7 @@ impl Rejection {
             }
             ResponseFormat::JsonRpc(client) => {
                 let result =
-                    self.elicitation(client).unwrap_or_else(|| tool_error(&self.message()));
+                    self.elicitation(client).unwrap_or_else(|| tool_error(&self.tool_message()));
                 let body = json!({ "jsonrpc": "2.0", "id": client.id, "result": result });
                 (200, vec![json], body.to_string())
             }

@@ -67,13 +67,26 @@ fn sender_reads_the_question_and_is_not_told_to_repeat_its_request() {
     let question = "An approver asked for a change: \"Dump it first\". Change the call, or do what \
         they asked before you repeat it.";
     assert_eq!(denied.http_message(), format!("This attempt was not executed. {question}"));
-    assert_eq!(
-        pending.message(),
-        format!("Approval a1 is pending. This attempt was not executed. {question}")
-    );
+    let for_model = pending.tool_message();
+    let start = "Approval a1 is pending. This attempt was not executed. An approver asked for a \
+        change: \"Dump it first\". If you have not done that yet,";
+    assert!(for_model.starts_with(start) && for_model.ends_with("https://page/a1"), "{for_model}");
     let ending = format!("{question} A person can approve it at https://page/a1");
     assert!(pending.http_message().ends_with(&ending), "{}", pending.http_message());
     for rejection in [pending, denied] {
         assert_eq!(rejection.http_body(403, ErrorFormat::Plain)["change_requested"], true);
     }
+}
+
+#[test]
+fn only_programs_read_the_cooldown_of_a_denial() {
+    let decide_time = Some(prost_types::Timestamp::default());
+    let binding = proto::Approval { decide_time, ..Default::default() };
+    let denied = Rejection::denied(&binding, SignedDuration::from_mins(15));
+    assert!(denied.http_message().ends_with("Do not call again within 900 seconds."));
+    assert!(!denied.tool_message().contains("900"));
+
+    let without_cooldown = proto::Approval { cooldown_end_time: decide_time, ..binding };
+    let denied = Rejection::denied(&without_cooldown, SignedDuration::ZERO);
+    assert!(denied.tool_message().contains("You may ask again"), "{}", denied.tool_message());
 }

@@ -9,7 +9,8 @@ use approval_core::error::Error;
 
 use super::{ApprovalSummary, Pass, Rejection};
 
-/// Fails if the gate could not decide, so that the caller retries as it does for other calls.
+/// Fails if the gate could not decide or a role is missing, so that the caller gets the same error
+/// as from other calls.
 pub(crate) fn response(decision: Result<Pass, Rejection>) -> Result<CheckToolCallResponse, Error> {
     let may_ask_again = decision
         .as_ref()
@@ -19,7 +20,7 @@ pub(crate) fn response(decision: Result<Pass, Rejection>) -> Result<CheckToolCal
     let (outcome, explanation, approval) = match decision {
         Ok(pass) => (ToolCallOutcome::Allowed, String::new(), pass.approval),
         Err(Rejection { failure: Some(error), .. }) => return Err(*error),
-        Err(rejection) => (outcome(rejection.kind), rejection.message(), rejection.approval),
+        Err(rejection) => (outcome(rejection.kind), rejection.tool_message(), rejection.approval),
     };
     let ApprovalSummary { id: approval_id, namespace, .. } = *approval.unwrap_or_default();
     Ok(CheckToolCallResponse {
