@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use approval_api::{
-    ext_authz::{MAX_STATUS_WAIT, RejectionKind, STATUS_HEADER},
+    ext_authz::{MAX_STATUS_WAIT, PENDING_RETRY_SECONDS, RejectionKind, STATUS_HEADER},
     names::Namespace,
 };
 use approval_client::proto::{
@@ -11,7 +11,7 @@ use approval_client::proto::{
 };
 use http::{
     HeaderValue, Method, Response, StatusCode,
-    header::{CONTENT_TYPE, HOST},
+    header::{CONTENT_TYPE, HOST, RETRY_AFTER},
     request::Parts,
     uri::{Authority, PathAndQuery},
 };
@@ -86,7 +86,8 @@ impl StatusQuery {
         &self,
         answer: GetHttpRequestStatusResponse,
     ) -> Result<Response<Full<Bytes>>, Rejection> {
-        let label = match answer.status() {
+        let status = answer.status();
+        let label = match status {
             Status::Pending => RejectionKind::Pending.label(),
             Status::Approved => "approved",
             Status::Used => "used",
@@ -107,6 +108,11 @@ impl StatusQuery {
         let mut response = Response::new(Full::from(format!("{body}\n")));
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         response.headers_mut().insert(STATUS_HEADER, HeaderValue::from_static(label));
+        if status == Status::Pending {
+            // A client that has waited here need not wait again, and would miss the decision.
+            let seconds = PENDING_RETRY_SECONDS.saturating_sub(self.wait.as_secs());
+            response.headers_mut().insert(RETRY_AFTER, seconds.into());
+        }
         Ok(response)
     }
 }

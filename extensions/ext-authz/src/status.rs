@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use approval_api::{
+    ext_authz::MAX_STATUS_WAIT,
     names::OnBehalfOf,
     proto::{
         GetHttpRequestStatusRequest, GetHttpRequestStatusResponse,
@@ -122,7 +123,11 @@ fn describe(
 fn pending(approval: &Approval, url: &str) -> String {
     let place =
         approval_place(approval.request.namespace.as_str(), &approval.id().to_string(), url);
-    format!("The request is still pending. A person must approve it {place}")
+    format!(
+        "The request is still pending. To wait for the decision, GET this URL with ?wait={}. A \
+         person must approve it {place}",
+        MAX_STATUS_WAIT.as_secs()
+    )
 }
 
 fn denied(approval: &Approval, reason: &str) -> (Status, String) {

@@ -42,13 +42,19 @@ async fn status_waits_for_the_approval_and_never_consumes_it() {
     assert_eq!(pending.outcome(), PENDING);
     assert!(pending.headers.contains("cache-control: no-store"), "{pending:?}");
     assert!(!pending.body.contains("payroll") && !pending.body.contains("force"), "{pending:?}");
-    assert_eq!(proxy.send(&format!("{status}?wait=1"), &[], "").await.outcome(), PENDING);
+    assert!(pending.headers.contains("retry-after: 10"), "{pending:?}");
+    assert!(pending.body.contains("?wait=50"), "{pending:?}");
+    let waited = proxy.send(&format!("{status}?wait=1"), &[], "").await;
+    assert_eq!(waited.outcome(), PENDING);
+    assert!(waited.headers.contains("retry-after: 9"), "{waited:?}");
 
     let waiter = wait_in_background(&proxy, &held);
     until_waiting(admin, 1).await;
     api.alice.approve(&held.id()).await;
     assert_eq!(waiter.await.unwrap().outcome(), "200 approved");
-    assert_eq!(proxy.send(&status, &[], "").await.outcome(), "200 approved");
+    let approved = proxy.send(&status, &[], "").await;
+    assert_eq!(approved.outcome(), "200 approved");
+    assert!(!approved.headers.contains("retry-after"), "{approved:?}");
     assert_eq!(api.backend.count(), 0);
 
     assert_eq!(proxy.send("DELETE /workspaces/payroll?force=yes", &[], "").await.status, 200);
