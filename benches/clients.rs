@@ -60,7 +60,7 @@ fn calls() -> Vec<Value> {
         ("60 KB, a Terraform plan", contexts::terraform_plan(0)),
         ("60 KB, text beyond ASCII", json!({ "text": "Größe 日本語 🙂\n".repeat(2_500) })),
         ("60 KB, 250 manifests", contexts::manifests(0)),
-        ("60 KB, 30,000 digits", contexts::digits(0, 1)),
+        ("60 KB, 30,000 digits", contexts::digits(0)),
     ];
 
     let mut calls = Vec::new();

@@ -5,16 +5,9 @@ use serde_json::{Value, json};
 /// The context of the request with this number.
 pub type Generator = fn(usize) -> Value;
 
-pub fn nested_digits(number: usize) -> Value {
-    digits(number, 26)
-}
-
-/// 30,000 digits, `depth` lists deep.
-pub fn digits(number: usize, depth: usize) -> Value {
-    let mut list: Value = (0..30_000).map(|index| index % 10).chain([number]).collect();
-    for _ in 1..depth {
-        list = Value::Array(vec![list]);
-    }
+/// A list of 30,000 digits.
+pub fn digits(number: usize) -> Value {
+    let list: Value = (0..30_000).map(|index| index % 10).chain([number]).collect();
     json!({ "ids": list })
 }
 
@@ -40,20 +33,4 @@ pub fn manifests(number: usize) -> Value {
         }));
     }
     json!({ "items": items })
-}
-
-/// A context under 4 KB, so that the inbox lists all of them, with values that it still compares in
-/// detail.
-pub fn short_lists(number: usize) -> Value {
-    let list = [vec![1; 480]];
-    json!({ "number": number, "a": list, "b": list, "c": list, "d": list })
-}
-
-/// 3 KB, so that the inbox lists 200 of them.
-pub fn equal_names(number: usize) -> Value {
-    (0..200).map(|index| (format!("f000_{index}"), number)).collect()
-}
-
-pub fn different_names(number: usize) -> Value {
-    (0..200).map(|index| (format!("f{number:03}_{index}"), number)).collect()
 }

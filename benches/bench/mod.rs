@@ -119,7 +119,6 @@ impl Default for Deployment {
 
 pub mod calls;
 pub mod contexts;
-pub mod envoy;
 pub mod inbox;
 pub mod measure;
 pub mod place;

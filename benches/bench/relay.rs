@@ -26,7 +26,6 @@ const STATEMENT_TYPES: [u8; 2] = *b"QE";
 pub struct Relay {
     round_trip: Duration,
     statements: Arc<AtomicUsize>,
-    transactions: Arc<AtomicUsize>,
     /// The URL through the relay, without a user.
     pub url: String,
 }
@@ -40,8 +39,7 @@ impl Bench {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let url = format!("host=127.0.0.1 port={port} dbname=bench");
-        let relay =
-            Relay { round_trip, statements: Arc::default(), transactions: Arc::default(), url };
+        let relay = Relay { round_trip, statements: Arc::default(), url };
         let accepting = relay.clone();
         thread::spawn(move || -> io::Result<()> {
             loop {
@@ -63,11 +61,6 @@ impl Relay {
     /// The statements so far, including BEGIN and COMMIT.
     pub fn statements(&self) -> usize {
         self.statements.load(Ordering::Relaxed)
-    }
-
-    /// The transactions that have begun so far.
-    pub fn transactions(&self) -> usize {
-        self.transactions.load(Ordering::Relaxed)
     }
 
     fn forward(&self, mut server: TcpStream, mut database: UnixStream) -> io::Result<()> {
@@ -100,11 +93,7 @@ impl Relay {
             from.read_exact(&mut length)?;
             bytes.extend(length);
             let body_length = u64::from(u32::from_be_bytes(length)) - 4;
-            let body_start = bytes.len();
             from.by_ref().take(body_length).read_to_end(&mut bytes)?;
-            if bytes[body_start..].starts_with(b"BEGIN") {
-                self.transactions.fetch_add(1, Ordering::Relaxed);
-            }
             if from.buffer().is_empty() {
                 let due = Instant::now() + self.round_trip;
                 to.send((due, std::mem::take(&mut bytes))).map_err(io::Error::other)?;

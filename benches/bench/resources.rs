@@ -18,11 +18,6 @@ impl Bench {
         counter(self.server_pid(), "status", "VmRSS:")
     }
 
-    /// The number of calls to `write` and its relatives so far.
-    pub fn server_writes(&self) -> i64 {
-        counter(self.server_pid(), "io", "syscw:")
-    }
-
     pub fn server_cpu(&self) -> Duration {
         cpu_time(self.server_pid()).unwrap()
     }

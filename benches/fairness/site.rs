@@ -55,8 +55,8 @@ pub enum Probe {
 
 pub struct Site {
     pub bench: Bench,
-    pub noisy_person: Inbox,
-    pub large_page: String,
+    noisy_person: Inbox,
+    large_page: String,
     noisy_backend: Caller,
     noisy_viewer: WorkspaceServiceClient<InterceptedService<Channel, Credential>>,
     quiet_person: Inbox,
@@ -69,17 +69,12 @@ pub struct Site {
 }
 
 /// A Terraform plan of about 60 KB.
-pub fn plan() -> String {
+fn plan() -> String {
     contexts::terraform_plan(0)["plan"].as_str().unwrap().to_owned()
 }
 
 /// A different operation for each number.
-pub fn request(
-    namespace: &str,
-    workspace: &str,
-    number: usize,
-    plan: &str,
-) -> RequireApprovalRequest {
+fn request(namespace: &str, workspace: &str, number: usize, plan: &str) -> RequireApprovalRequest {
     let fields = [("plan".to_owned(), format!("{plan}{number}").into())];
     RequireApprovalRequest {
         namespace: namespace.to_owned(),

@@ -1,16 +1,9 @@
 //! Compares calls to the authority with the simple gate that it replaces, in the same database.
-//! `make bench` runs it. Compare only ratios of one run.
+//! `make bench` runs it. Compare only ratios of one run. `sizing` and `wal` select the disk space,
+//! the idle load and the write-ahead log.
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 //! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
-//! `remote` selects the rows with a distant database, `reads` only the reads among them, and
-//! `counts` those that count round trips, transactions and buffers. `real` selects calls with tags,
-//! team leads, budgets, series and stops, and `large` what one requester can cost with large
-//! requests. `contexts` selects cycles with contexts of 60 KB.
-//! `proofs` selects the bytes that a cycle writes if each call is signed by itself.
-//!
-//! Without `BASELINE`, the argument `slack-app` compares a server with and without the Slack app,
-//! and `pools` one principal's reads with pools of 8 and 32, and the database 20 ms away.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -25,15 +18,8 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 #[path = "../bench/mod.rs"]
 mod bench;
-mod counts;
-mod large_contexts;
-mod large_requests;
 mod proofs;
-mod reads;
-mod real_calls;
-mod remote;
 mod sizing;
-mod slack_app;
 
 use bench::{
     Bench, CURRENT_BINARY, Caller, Deployment, all_selected, calls, is_selected,
@@ -69,34 +55,7 @@ cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls =
 #[tokio::main]
 async fn main() {
     if let Some(baseline) = bench::path_from_env("BASELINE") {
-        if is_selected("contexts") {
-            large_contexts::compare(&baseline).await;
-        }
-        if is_selected("counts") {
-            counts::compare(&baseline).await;
-        }
-        if is_selected("large") {
-            large_requests::compare(&baseline).await;
-        }
-        if is_selected("proofs") {
-            proofs::compare(&baseline).await;
-        }
-        if is_selected("real") {
-            real_calls::compare(&baseline).await;
-        }
-        if is_selected("remote") {
-            remote::compare(&baseline).await;
-        }
-        if is_selected("remote") || is_selected("reads") {
-            reads::compare(&baseline).await;
-        }
         return compare(&baseline).await;
-    }
-    if is_selected("slack-app") && !all_selected() {
-        return slack_app::compare().await;
-    }
-    if is_selected("pools") && !all_selected() {
-        return reads::compare_pools().await;
     }
     if is_selected("sizing") {
         sizing::measure().await;

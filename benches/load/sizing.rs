@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::{
     DEFAULT_CALLERS,
-    bench::{Bench, CURRENT_BINARY, place::Place},
+    bench::{Bench, CURRENT_BINARY, Deployment, place::Place},
     proofs,
 };
 
@@ -39,7 +39,7 @@ pub async fn measure_quiet_wal() {
     /// The number of cycles in five minutes, which is the default of `checkpoint_timeout`.
     const CYCLES_PER_CHECKPOINT: usize = 35;
     const CHECKPOINTS: usize = 3;
-    let mut bench = proofs::deploy(Path::new(CURRENT_BINARY)).await;
+    let mut bench = Bench::deploy(Path::new(CURRENT_BINARY), &Deployment::with_proofs()).await;
     let place = Place::new(&bench, "quiet", 1, 1).await;
     run_cycles(&bench, &place, 0..WEEK).await;
     let client = bench.connect().await;

@@ -69,7 +69,7 @@ pub async fn measure_large_page(program: &Path) -> Vec<Row> {
     for (number, name, value) in [
         (1, "a Terraform plan", contexts::terraform_plan(0)),
         (2, "250 manifests", contexts::manifests(0)),
-        (3, "30,000 digits", contexts::digits(0, 1)),
+        (3, "30,000 digits", contexts::digits(0)),
     ] {
         let context = Context::new(value.as_object().unwrap().clone()).unwrap();
         let call =
