@@ -75,8 +75,20 @@ func (c *Config) check() error {
 	return nil
 }
 
+// The flow-control windows of HTTP/2.
+const (
+	// callWindowBytes holds the largest response that gRPC accepts, so the server never waits a round
+	// trip for more.
+	callWindowBytes = 4 << 20
+	// subscriptionWindowBytes limits what an idle subscriber buffers.
+	subscriptionWindowBytes = 64 << 10
+	connectionWindowBytes   = 16 << 20
+)
+
 // connect returns a lazy connection to one endpoint.
-func (c *Config) connect(endpoint string, secure credentials.TransportCredentials) (*grpc.ClientConn, error) {
+func (c *Config) connect(
+	endpoint string, secure credentials.TransportCredentials, streamWindowBytes int32,
+) (*grpc.ClientConn, error) {
 	if tokenOrJWT.MatchString(endpoint) {
 		return nil, errors.New("an endpoint looks like a token: set it to the server's URL")
 	}
@@ -128,14 +140,13 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 		host = "127.0.0.1"
 	}
 
-	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(staticWindows, c.DialOptions, options)...)
-}
-
-// staticWindows are the flow-control windows of the Rust client. To size its default windows, gRPC
-// answers each response with a ping, which wakes both sides twice more for every call.
-var staticWindows = []grpc.DialOption{
-	grpc.WithStaticStreamWindowSize(64 << 10),
-	grpc.WithStaticConnWindowSize(16 << 20),
+	// To size its default windows, gRPC answers each response with a ping, which wakes both sides twice
+	// more for every call.
+	windows := []grpc.DialOption{
+		grpc.WithStaticStreamWindowSize(streamWindowBytes),
+		grpc.WithStaticConnWindowSize(connectionWindowBytes),
+	}
+	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(windows, c.DialOptions, options)...)
 }
 
 // parseEndpoint accepts an address on this machine without a scheme, because

@@ -78,7 +78,7 @@ func newServers(config Config) (*servers, error) {
 	}
 
 	for index := range max(len(config.Endpoints), minConnections) {
-		connection, err := config.connect(config.Endpoints[index%len(config.Endpoints)], tls)
+		connection, err := config.connect(config.Endpoints[index%len(config.Endpoints)], tls, callWindowBytes)
 		if err != nil {
 			s.close()
 			return nil, err

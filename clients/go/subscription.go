@@ -158,7 +158,7 @@ func (s *Subscription) open(ctx context.Context) error {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	endpoints := s.servers.config.Endpoints
-	connection, err := s.servers.config.connect(endpoints[s.attempts%len(endpoints)], s.servers.tls)
+	connection, err := s.servers.config.connect(endpoints[s.attempts%len(endpoints)], s.servers.tls, subscriptionWindowBytes)
 	if err != nil {
 		return err
 	}

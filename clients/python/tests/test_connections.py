@@ -2,6 +2,7 @@
 
 import math
 import socket
+import struct
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
@@ -55,6 +56,33 @@ def test_connection_is_closed_if_the_server_ignores_pings():
             connection.sendall(HTTP2_SETTINGS_AND_ACK)
             while connection.recv(4096):
                 pass
+
+
+def test_page_of_a_list_takes_one_round_trip():
+    """gRPC opens its flow-control windows wide enough by default."""
+    # From RFC 9113, sections 3.4, 4.1 and 6.
+    preface_bytes, headers, settings, window_update, initial_window_size = 24, 1, 4, 8, 4
+    stream = connection = 65_535
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        ThreadPoolExecutor() as threads,
+        closing(Gate(f"http://127.0.0.1:{listener.getsockname()[1]}")) as gate,
+    ):
+        threads.submit(list, gate.list_approvals())
+        client, _ = listener.accept()
+        client.settimeout(60)
+        with client, client.makefile("rb") as frames:
+            frames.read(preface_bytes)
+            client.sendall(HTTP2_SETTINGS_AND_ACK)
+            while (header := frames.read(9))[3] != headers:
+                payload = frames.read(int.from_bytes(header[:3]))
+                if header[3] == settings:
+                    stream = dict(struct.iter_unpack(">HI", payload)).get(initial_window_size, stream)
+                elif header[3] == window_update:
+                    connection += int.from_bytes(payload)
+
+    # The server's largest page is a little over 1 MiB.
+    assert min(stream, connection) >= 2 * 1024 * 1024
 
 
 def test_gates_start_with_different_servers(run):

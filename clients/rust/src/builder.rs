@@ -23,10 +23,12 @@ use super::{
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The flow-control windows of a stream and of a connection. Unread streams must not fill the
-/// connection's window, or they would block all others.
-const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+/// The flow-control window of a call. It holds the largest response that gRPC accepts, so the
+/// server never waits a round trip for more.
+const CALL_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+
+/// Unread responses must not fill the connection's window, or they would block all other calls.
+const CONNECTION_WINDOW_BYTES: u32 = 256 * CALL_WINDOW_BYTES;
 
 const EXPECTED_URL: &str =
     "must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine";
@@ -208,7 +210,7 @@ impl Builder {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(CALL_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
 
         match (uri.scheme_str(), uri.host()) {

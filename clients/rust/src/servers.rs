@@ -43,6 +43,9 @@ const MAX_WAIT_SHARE: f64 = 0.8;
 /// Closing a gate waits this long for reports.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The flow-control window of a subscription, which limits what an idle subscriber buffers.
+const SUBSCRIPTION_WINDOW_BYTES: u32 = 64 * 1024;
+
 /// The servers of one authority.
 #[derive(Clone)]
 pub struct Servers {
@@ -73,6 +76,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Cancell
 }
 
 /// How to connect to one server.
+#[derive(Clone)]
 pub(super) struct Server {
     pub(super) url: String,
     pub(super) endpoint: Endpoint,
@@ -341,10 +345,14 @@ impl Servers {
         request
     }
 
-    /// A new connection to one of the servers, in rotation. Dropping the guard closes it.
-    pub(super) fn connection(&self, server: usize) -> (Channel, DropGuard) {
+    /// A new connection for a subscription, to one of the servers in rotation. Dropping the guard
+    /// closes it.
+    pub(super) fn subscription_connection(&self, server: usize) -> (Channel, DropGuard) {
+        let mut server = self.endpoints[server % self.endpoints.len()].clone();
+        server.endpoint = server.endpoint.initial_stream_window_size(SUBSCRIPTION_WINDOW_BYTES);
+
         let closed = self.closed.child_token();
-        (connect(&self.endpoints[server % self.endpoints.len()], &closed), closed.drop_guard())
+        (connect(&server, &closed), closed.drop_guard())
     }
 }
 

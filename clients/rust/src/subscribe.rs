@@ -309,7 +309,7 @@ async fn open(
         Err(_) => return Err(Status::unauthenticated("the token function timed out")),
     };
     let request = gate.servers.request(request, credential);
-    let (channel, connection) = gate.servers.connection(server);
+    let (channel, connection) = gate.servers.subscription_connection(server);
     let response = ApprovalServiceClient::new(channel).watch_approvals(request).await?;
     Ok(OpenStream { messages: response.into_inner(), _connection: connection })
 }

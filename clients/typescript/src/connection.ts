@@ -21,6 +21,12 @@ const PING_TIMEOUT_MS = 5_000;
 /** Frees the connections of a gate that was dropped without `close`. */
 const IDLE_TIMEOUT_MS = 15 * 60_000;
 
+/** This flow-control window holds a whole page of a list, so the server never waits a round trip for more. */
+export const CALL_WINDOW_BYTES = 4 * 1024 * 1024;
+/** Limits what an idle subscriber buffers. */
+export const SUBSCRIPTION_WINDOW_BYTES = 64 * 1024;
+const CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024;
+
 /**
  * Gives Connect's transport its streams, and reconnects when needed. It replaces Connect's own
  * manager, so that we can guarantee that no timer outlives its socket, and that an error reaches
@@ -28,6 +34,7 @@ const IDLE_TIMEOUT_MS = 15 * 60_000;
  */
 export class SessionManager {
   readonly #tls: () => ConnectionOptions;
+  readonly #streamWindowBytes: number;
   /** The current session, and earlier ones that are finishing their calls after a GOAWAY. */
   #sessions: Session[] = [];
   #isClosed = false;
@@ -35,15 +42,17 @@ export class SessionManager {
   constructor(
     readonly authority: string,
     tls: () => ConnectionOptions,
+    streamWindowBytes: number,
   ) {
     this.#tls = tls;
+    this.#streamWindowBytes = streamWindowBytes;
   }
 
   async request(method: string, path: string, headers: OutgoingHttpHeaders): Promise<ClientHttp2Stream> {
     if (this.#isClosed) throw new ConnectError("the connection is closed", Code.Canceled);
     let session = this.#sessions.at(-1);
     if (!session?.isUsable) {
-      session = new Session(new URL(this.authority), this.#tls());
+      session = new Session(new URL(this.authority), this.#tls(), this.#streamWindowBytes);
       this.#sessions = [...this.#sessions.filter(({ isDestroyed }) => !isDestroyed), session];
     }
     return session.request({ ...headers, ":method": method, ":path": path });
@@ -70,9 +79,16 @@ class Session {
   #streamCount = 0;
   #lastUsed = performance.now();
 
-  constructor(url: URL, tls: ConnectionOptions) {
+  constructor(url: URL, tls: ConnectionOptions, streamWindowBytes: number) {
     this.#socket = openSocket(url, tls);
-    this.#http2 = connect(url, { createConnection: () => this.#socket });
+    this.#http2 = connect(url, {
+      createConnection: () => this.#socket,
+      settings: { initialWindowSize: streamWindowBytes },
+    });
+    this.#http2.once("connect", () => {
+      // Node.js emits the event even if the session was destroyed meanwhile, and this call would then throw.
+      if (!this.#http2.destroyed) this.#http2.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
+    });
     this.#connected = new Promise((resolve, reject) => {
       this.#http2.once("connect", resolve);
       // These listeners stay, because an error without one is uncaught. Later errors also reach the

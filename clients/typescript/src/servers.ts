@@ -9,7 +9,7 @@ import { type CallOptions, type Client, Code, ConnectError, createClient, type I
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
-import { SessionManager } from "./connection.js";
+import { CALL_WINDOW_BYTES, SessionManager } from "./connection.js";
 import { Closed, InvalidOperation, Refused, Unauthenticated, Unavailable } from "./errors.js";
 import { checkingTypes } from "./fields.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
@@ -87,14 +87,14 @@ export class Servers {
     // Every report listens while it runs.
     setMaxListeners(0, this.#disconnecting.signal);
     const length = Math.max(this.#urls.length, MIN_CONNECTIONS);
-    this.#connections = Array.from({ length }, (_, index) => this.connect(index));
+    this.#connections = Array.from({ length }, (_, index) => this.connect(index, CALL_WINDOW_BYTES));
   }
 
   /** A new connection to one of the servers, in rotation. */
-  connect(server: number): Connection {
+  connect(server: number, streamWindowBytes: number): Connection {
     // biome-ignore lint/style/noNonNullAssertion: There is at least one URL.
     const baseUrl = this.#urls[server % this.#urls.length]!;
-    const sessionManager = new SessionManager(baseUrl, this.#tls);
+    const sessionManager = new SessionManager(baseUrl, this.#tls, streamWindowBytes);
     const transport = checkingTypes(createGrpcTransport({ baseUrl, sessionManager, interceptors: [sendNamespace] }));
     return {
       approvals: createClient(ApprovalService, transport),

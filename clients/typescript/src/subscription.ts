@@ -4,6 +4,7 @@ import { clone, create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
+import { SUBSCRIPTION_WINDOW_BYTES } from "./connection.js";
 import { ApprovalError } from "./errors.js";
 import { checkFields } from "./fields.js";
 import {
@@ -146,7 +147,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
   async *#stream(server: number, cancelled: AbortSignal): AsyncGenerator<WatchApprovalsResponse, void, void> {
     const attempt = childController(cancelled);
     const { signal } = attempt;
-    const { approvals, close } = this.#servers.connect(server);
+    const { approvals, close } = this.#servers.connect(server, SUBSCRIPTION_WINDOW_BYTES);
     const idleTimer = setTimeout(() => attempt.abort(new Error("the stream was idle for too long")), IDLE_TIMEOUT_MS);
     // Not in `finally`, which runs only when the caller asks for the next message.
     signal.addEventListener("abort", () => {

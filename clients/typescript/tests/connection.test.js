@@ -62,6 +62,36 @@ test("a slow TLS handshake is not abandoned", async (t) => {
   socket.destroy();
 });
 
+/** How many bytes a server may send on the first stream and on its connection, without waiting for the client. */
+async function openingWindows(t, start) {
+  const server = createServer();
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const gate = new Gate(`http://127.0.0.1:${server.address().port}`);
+  t.after(() => {
+    gate.close();
+    server.close();
+  });
+
+  start(gate).catch(() => {});
+  const [stream] = await once(server, "stream");
+  // Node.js may send the connection's window after the request, in the same packet.
+  await once(stream.resume(), "end");
+  const { remoteSettings, state } = stream.session;
+  return { stream: remoteSettings.initialWindowSize, connection: state.remoteWindowSize };
+}
+
+test("a page of a list takes one round trip", async (t) => {
+  // The server's largest page is a little over 1 MiB.
+  const PAGE_BYTES = 2 * 1024 * 1024;
+  const windows = await openingWindows(t, (gate) => Array.fromAsync(gate.listApprovals()));
+  assert.ok(Math.min(windows.stream, windows.connection) >= PAGE_BYTES, JSON.stringify(windows));
+});
+
+test("a subscription has a window of 64 KiB", async (t) => {
+  const windows = await openingWindows(t, (gate) => Array.fromAsync(gate.subscribe({})));
+  assert.equal(windows.stream, 64 * 1024);
+});
+
 test("a slow subscriber gets the whole snapshot, even if its stream ends meanwhile", async (t) => {
   const PENDING = 400;
   const sessions = [];

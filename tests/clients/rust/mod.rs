@@ -26,6 +26,7 @@ mod own_users;
 mod retries;
 mod secured;
 mod subscribing;
+mod windows;
 
 /// The backend's gate to a server.
 pub async fn gate(server: SocketAddr) -> Gate {
