@@ -7,6 +7,7 @@ mod agreement;
 mod assets;
 mod attacks;
 mod changed_requests;
+mod chunks;
 mod claimed_names;
 mod commands;
 mod compression;

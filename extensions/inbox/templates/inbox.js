@@ -18,6 +18,7 @@ function localise(page) {
 
 const FOCUSABLE = "a, button, input, summary";
 const focusKey = (one) => `${one.tagName} ${one.id || one.value || one.getAttribute("href") || one.textContent}`;
+const contentHeight = (element) => element.getBoundingClientRect().height - element.clientTop;
 
 // Saves what the user has selected and typed, so that it survives a refresh. The forms are still replaced, because
 // a form repeats the warnings, and its buttons may no longer apply.
@@ -30,7 +31,12 @@ function keep(main) {
   const id = (input) => input.value.split(" ")[0];
   const seen = new Map([...main.querySelectorAll(decided)].map((input) => [id(input), input.value]));
 
+  // A new chunk has only an estimated height, which would move the reader past lines that they haven't read.
+  const heights = [...main.querySelectorAll(".chunk")].map(contentHeight);
+
   return (next) => {
+    for (const [index, chunk] of next.querySelectorAll(".chunk").entries())
+      if (heights[index] > 0) chunk.style.containIntrinsicHeight = `auto ${heights[index]}px`;
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     next.prepend(...main.querySelectorAll("[data-kept]"));
     restoreChoices(next, choices);
@@ -254,6 +260,15 @@ addEventListener("click", (event) => {
   const selects = !boxes.every((box) => box.checked);
   for (const box of selects ? boxes : document.querySelectorAll(".compact input:checked")) box.checked = selects;
   enhance();
+});
+
+// The browser's search selects a match and jumps to it. If the chunk above then grew, the match would leave the screen.
+document.addEventListener("selectionchange", () => {
+  const line = getSelection().anchorNode?.parentElement?.closest(".code-line");
+  const above = line?.parentElement.previousElementSibling;
+  if (!above?.matches(".deferred")) return;
+  above.classList.remove("deferred");
+  line.scrollIntoView({ block: "nearest" });
 });
 
 // Opens the next or previous request beside the list. On other pages, moves the focus to it.

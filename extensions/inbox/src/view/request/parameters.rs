@@ -9,7 +9,8 @@ use reqwest::Url;
 use crate::view::text::{Html, value};
 
 /// A browser lays out a block in chunks of this many lines, as they come near the screen.
-const CHUNK_LINES: usize = 500;
+/// `parameters.css` estimates a chunk's height from this number.
+const CHUNK_LINES: usize = 100;
 
 /// Markers around the emphasised part of a line, until it is converted to HTML. A line has no
 /// control characters.

@@ -34,6 +34,11 @@ function launchWithCache() {
   return launcher.launch({ executablePath: chromium, args: [...args, ...cache], ignoreDefaultArgs });
 }
 
+// Chromium builds the whole accessibility tree only if it believes that a screen reader is running.
+function launchWithScreenReader() {
+  return launcher.launch({ executablePath: chromium, args: [...args, "--force-renderer-accessibility"] });
+}
+
 // Puppeteer's own click waits for an IntersectionObserver, which Firefox never calls while scripts are off.
 async function clickWithoutScript(page, selector) {
   const [x, y] = await page.evaluate((selector) => {
@@ -47,7 +52,7 @@ async function clickWithoutScript(page, selector) {
 
 // Returns a page, its context, and what to close afterwards. Playwright cannot drive a stock Firefox, so that page is
 // Puppeteer's, which uses WebDriver BiDi.
-async function open({ firefox, backForwardCache, ...settings }) {
+async function open({ firefox, backForwardCache, screenReader, ...settings }) {
   if (firefox) {
     const own = await require("puppeteer-core").launch({
       browser: "firefox",
@@ -60,7 +65,9 @@ async function open({ firefox, backForwardCache, ...settings }) {
     return { page, context: own.defaultBrowserContext(), owned: own };
   }
 
-  const own = backForwardCache ? await launchWithCache() : undefined;
+  let own;
+  if (backForwardCache) own = await launchWithCache();
+  else if (screenReader) own = await launchWithScreenReader();
   const context = await (own ?? browser).newContext(settings);
   context.setDefaultTimeout(60_000);
   return { page: await context.newPage(), context, owned: own ?? context };

@@ -63,7 +63,8 @@ impl Browser {
     }
 
     /// The same, with more settings of Playwright's contexts. `backForwardCache` enables that
-    /// cache, and `firefox` is the path of a Firefox, which has only Puppeteer's methods.
+    /// cache, `screenReader` makes Chromium behave as it does for one, and `firefox` is the path of
+    /// a Firefox, which has only Puppeteer's methods.
     pub async fn with((width, height): (u32, u32), settings: Value) -> Self {
         let socket = tokio::task::spawn_blocking(driver).await.unwrap();
         let mut options =
