@@ -55,8 +55,12 @@ impl Inbox {
         format!("session={}", self.person)
     }
 
+    pub fn url(&self, path: &str) -> String {
+        format!("{}{path}", self.url)
+    }
+
     pub fn request(&self, path: &str) -> reqwest::RequestBuilder {
-        self.browser.get(format!("{}{path}", self.url)).header("cookie", self.cookie())
+        self.browser.get(self.url(path)).header("cookie", self.cookie())
     }
 
     pub async fn get(&self, path: &str) -> reqwest::Response {

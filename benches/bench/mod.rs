@@ -10,10 +10,11 @@ use std::{
     time::Duration,
 };
 
+use approval_api::digest::Context;
 use approval_client::proto::{
     DecideRequest, Decision, GetPolicyRequest, ListApprovalsRequest, RequireApprovalRequest,
     RequireApprovalResponse, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
-    approval_service_client::ApprovalServiceClient,
+    approval_service_client::ApprovalServiceClient, context::object,
 };
 use approval_engine::auth::tokens;
 use approval_evidence::note::PrivateKey;
@@ -43,6 +44,19 @@ const ACTIONS: &str =
 
 /// The build under test.
 pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
+
+/// The build that `SERVER_BINARY` names, or else the build under test.
+pub fn server_binary() -> PathBuf {
+    path_from_env("SERVER_BINARY").unwrap_or_else(|| PathBuf::from(CURRENT_BINARY))
+}
+
+/// The path of a tool, which is fetched if it is missing.
+pub async fn tool(name: &str) -> String {
+    let script = Path::new(env!("CARGO_WORKSPACE_DIR")).join("scripts/tool");
+    let output = Command::new(script).arg(name).output().await.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
+}
 
 /// The build that `BASELINE` names, if it is set, and the build under test.
 pub fn builds() -> Vec<(&'static str, PathBuf)> {
@@ -366,6 +380,24 @@ impl Caller {
             ..Default::default()
         };
         self.0.clone().require_approval(request).await.map(|_| ())
+    }
+
+    /// Requests an operation in the workspace `w1`, and returns the id of its approval.
+    pub async fn require_pending(
+        &self,
+        namespace: &str,
+        action: &str,
+        context: &serde_json::Value,
+    ) -> String {
+        let context = Context::new(context.as_object().unwrap().clone()).unwrap();
+        let request = RequireApprovalRequest {
+            namespace: namespace.to_owned(),
+            workspace_id: "w1".to_owned(),
+            action: action.to_owned(),
+            context: Some(object(&context).unwrap()),
+            ..Default::default()
+        };
+        self.0.clone().require_approval(request).await.unwrap().into_inner().approval.unwrap().id
     }
 
     pub async fn ask_about(&self, operation: &Operation) -> RequireApprovalResponse {

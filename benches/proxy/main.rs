@@ -43,9 +43,10 @@ mod bench;
 mod http_checks;
 
 use bench::{
-    Bench, CURRENT_BINARY, all_selected, is_selected,
+    Bench, all_selected, is_selected,
     measure::{Figures, head, measure},
     resources::{counter, cpu_time},
+    server_binary,
 };
 
 const CALLERS: [usize; 3] = [1, 16, 64];
@@ -135,10 +136,6 @@ async fn main() {
         }
         println!("the filter adds {:.2} ms at p50", p50[1] - p50[0]);
     }
-}
-
-fn server_binary() -> PathBuf {
-    bench::path_from_env("SERVER_BINARY").unwrap_or_else(|| PathBuf::from(CURRENT_BINARY))
 }
 
 fn ctl_binary() -> PathBuf {
@@ -299,9 +296,7 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Chi
         config.replace_range(from..to, "");
     }
 
-    let program = Command::new(root.join("scripts/tool")).arg("envoy").output().await.unwrap();
-    let program = String::from_utf8(program.stdout).unwrap();
-    let mut command = Command::new(program.trim());
+    let mut command = Command::new(bench::tool("envoy").await);
     command.args(["--disable-hot-restart", "--concurrency", "1", "--config-yaml", &config]);
     command.env("BACKEND", "backend-token-for-benches").kill_on_drop(true);
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();

@@ -1,15 +1,11 @@
 //! What a held call's size costs its status URL, and the search for secrets at each entrance.
 
-use std::{path::Path, process::Stdio};
+use std::path::Path;
 
 use approval_api::digest::Context;
 use approval_client::proto::{RequireApprovalRequest, context::object};
 use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    net::TcpListener,
-    process::Child,
-};
+use tokio::{net::TcpListener, process::Child};
 
 use crate::{
     bench::{Bench, Deployment, contexts, table::Row},
@@ -37,15 +33,10 @@ struct Proxy {
 impl Proxy {
     async fn start(bench: &Bench) -> Self {
         let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let arguments = ["proxy", "--backend", "api", "--user", "agent", "--listen", "127.0.0.1:0"];
-        let mut command = terminal::command(bench, "backend", &arguments);
-        command.args(["--to", &format!("http://{}", backend.local_addr().unwrap())]);
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let line = lines.next_line().await.unwrap().unwrap();
+        let backend_url = format!("http://{}", backend.local_addr().unwrap());
+        let (child, url) = terminal::start_proxy(bench, &backend_url).await;
         Self {
-            url: format!("http://{}", line.strip_prefix("listening on ").unwrap()),
+            url,
             client: reqwest::Client::builder().no_proxy().build().unwrap(),
             _child: child,
             _backend: backend,

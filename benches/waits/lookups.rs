@@ -79,22 +79,27 @@ async fn with_history(program: &Path) -> (Bench, Inbox) {
     let mut deployment = Deployment::default();
     let inbox = Inbox::add_to(&mut deployment);
     let bench = Bench::deploy(program, &deployment).await;
-    Place::begin(&bench, &["default".to_owned()], WORKSPACES).await;
+    fill_history(&bench, CLOSED_APPROVALS).await;
+    inbox.sign_in(&bench).await;
+    (bench, inbox)
+}
+
+/// Adds closed approvals to the default namespace, which must not exist yet.
+pub async fn fill_history(bench: &Bench, approvals: usize) {
+    Place::begin(bench, &["default".to_owned()], WORKSPACES).await;
 
     let now = Timestamp::now();
     let fill = format!(
         include_str!("../bench/history.sql"),
         start = now - SignedDuration::from_hours(24 * 80),
         end = now - SignedDuration::from_hours(24),
-        rows = CLOSED_APPROVALS,
+        rows = approvals,
         revision = 0
     );
     let owner = bench.connect().await;
     for statement in [fill.as_str(), "VACUUM ANALYZE", "CHECKPOINT"] {
         owner.batch_execute(statement).await.unwrap();
     }
-    inbox.sign_in(&bench).await;
-    (bench, inbox)
 }
 
 async fn list(bench: &Bench) -> Row {

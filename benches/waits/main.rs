@@ -1,14 +1,18 @@
 //! Measures what users wait for, each against the cheapest comparable work.
 //!
 //! `cargo bench --bench waits -- webhook sidebar` runs only those parts. If `BASELINE` is the path
-//! of another build of the server, the table has a column for it, too.
+//! of another build of the server, the table has a column for it, too. `SERVER_BINARY` replaces
+//! this build with another one.
 //!
 //! `sizes` selects the parts that compare a small input or history with a large one.
 
 #![allow(clippy::unwrap_used)]
 
+mod allowed_calls;
 #[path = "../bench/mod.rs"]
 mod bench;
+mod browser;
+mod distant;
 mod held_calls;
 mod lookups;
 mod mcp;
@@ -24,6 +28,9 @@ use bench::table::Table;
 #[tokio::main]
 async fn main() {
     let table = Table::start();
+    table.add_by_turns::<browser::Browser>("browser").await;
+    table.add_by_turns::<distant::DistantClient>("distant").await;
+    table.add_by_turns::<allowed_calls::AllowedCalls>("allowed-calls").await;
     table.add("webhook", webhook::measure).await;
     table.add("large-page", pages::measure_large_page).await;
     table.add("policy", policy::measure).await;

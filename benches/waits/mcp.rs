@@ -33,7 +33,7 @@ workspace_id = "shop"
 const SERVER: &str =
     r#"while read -r line; do id=${line#*'"id":'}; cat "$0"; echo "${id%%[,\}]*}}"; done"#;
 
-const SMALL_RESULT_BYTES: usize = 1_000;
+pub const SMALL_RESULT_BYTES: usize = 1_000;
 const LARGE_RESULT_BYTES: usize = 1_000_000;
 
 /// The wrapper keeps no more.
@@ -51,6 +51,10 @@ impl Client {
     pub fn through_wrapper(bench: &Bench, result_bytes: usize) -> Self {
         let arguments = ["mcp", "--backend", "files", "--user", "sam", "--wait", "0s", "--", "sh"];
         Self::start(terminal::command(bench, "backend", &arguments), result_bytes)
+    }
+
+    pub fn direct(result_bytes: usize) -> Self {
+        Self::start(Command::new("sh"), result_bytes)
     }
 
     fn start(mut shell: Command, result_bytes: usize) -> Self {
@@ -118,9 +122,7 @@ pub async fn measure_results(program: &Path) -> Vec<Row> {
     let mut rows = Vec::new();
     for (size, bytes) in [("1 KB", SMALL_RESULT_BYTES), ("1 MB", LARGE_RESULT_BYTES)] {
         let mut times = Vec::new();
-        for mut client in
-            [Client::through_wrapper(&bench, bytes), Client::start(Command::new("sh"), bytes)]
-        {
+        for mut client in [Client::through_wrapper(&bench, bytes), Client::direct(bytes)] {
             let read = async || assert!(client.request("tools/call", &call).await.len() > bytes);
             times.push(median_ms(read).await);
         }

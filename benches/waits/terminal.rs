@@ -3,7 +3,11 @@
 use std::{fs::File, io, process::Stdio};
 
 use nix::pty::openpty;
-use tokio::{process::Command, task::spawn_blocking};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::{Child, Command},
+    task::spawn_blocking,
+};
 
 use crate::bench::{Bench, approvalctl};
 
@@ -14,6 +18,18 @@ pub fn command(bench: &Bench, subject: &str, arguments: &[&str]) -> Command {
     command.env("APPROVAL_AUTHORITY_SERVER", &bench.servers[0].address);
     command.env("APPROVAL_AUTHORITY_TOKEN", format!("{subject}-token-for-benches"));
     command
+}
+
+/// Starts `approvalctl proxy` in front of a backend, and returns the proxy's URL too.
+pub async fn start_proxy(bench: &Bench, backend_url: &str) -> (Child, String) {
+    let arguments = ["proxy", "--backend", "api", "--user", "agent", "--listen", "127.0.0.1:0"];
+    let mut command = command(bench, "backend", &arguments);
+    command.args(["--to", backend_url]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let line = lines.next_line().await.unwrap().unwrap();
+    (child, format!("http://{}", line.strip_prefix("listening on ").unwrap()))
 }
 
 /// The output of an approver's command, which must succeed.
