@@ -8,7 +8,7 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        ApprovalView, Operation, State, category::Category, id_suffix::IdSuffix,
+        Approval, ApprovalView, Operation, State, category::Category, id_suffix::IdSuffix,
         people::filter::PersonFilter, period::Period,
     },
     error::Error,
@@ -19,6 +19,7 @@ use approval_engine::{
 };
 use approval_policy::Binding;
 use approval_store::approvals::listing::{BudgetUses, Filter, Page, Selection};
+use jiff::Timestamp;
 use prost::Message;
 use tonic::Request;
 use uuid::Uuid;
@@ -99,6 +100,19 @@ impl ApprovalService {
         let mut open = store.approvals(namespace, &filter, None, size).await?.approvals;
         open.retain(|approval| approval.request.operation.requested_by == *caller.principal());
         Ok(open)
+    }
+
+    /// The expiry time that an approval had while it was pending. The caller must have read the
+    /// approval.
+    pub async fn pending_expire_time(
+        &self,
+        caller: &Caller,
+        approval: &Approval,
+    ) -> Result<Timestamp, Error> {
+        let request = &approval.request;
+        let time =
+            self.store.of(caller).pending_expire_time(&request.namespace, request.id).await?;
+        Ok(time.unwrap_or(approval.status.expire_time))
     }
 
     /// At most `count` namespaces that have pending requests, and in which the caller may list

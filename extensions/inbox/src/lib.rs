@@ -13,6 +13,7 @@
 //! | `lookup` | reads approvals with the permissions of the current user |
 //! | `history_query` | the rows of the history and its exports |
 //! | `search` | matches approvals against search words |
+//! | `position` | the order of the pending requests |
 //! | `sidebar` | the list beside a request |
 //! | `routes` | the tables of routes |
 //! | `admission` | the turns and limits of each person |
@@ -49,6 +50,7 @@ mod history_query;
 mod lookup;
 mod pages;
 mod pending;
+mod position;
 mod routes;
 mod search;
 mod sidebar;

@@ -22,7 +22,8 @@ use super::{
     Inbox,
     auth::current_user::CurrentUser,
     pages::stop,
-    pending::{MAX_PENDING, PendingRequests, sort_by_urgency},
+    pending::{MAX_PENDING, PendingRequests},
+    position::sort_by_urgency,
     view::{
         approval::card::{Card, as_of},
         controls::buttons::Buttons,

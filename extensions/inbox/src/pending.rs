@@ -5,7 +5,6 @@ use std::{cmp::Reverse, collections::HashMap};
 use approval_api::names::Principal;
 use approval_core::approval::ApprovalView;
 use approval_policy::Policy;
-use approval_service::extension::auth::Caller;
 use uuid::Uuid;
 
 /// The maximum number of requests in the inbox. The oldest ones expire first, so its pages should
@@ -64,16 +63,6 @@ impl PendingRequests {
         });
         least_urgent.map(|(index, _)| index)
     }
-}
-
-/// High severity comes first, then the person's own requests, then those that expire first. A
-/// requester can name anybody as its owner, so that does not outrank severity.
-pub(super) fn sort_by_urgency(pending: &mut [ApprovalView], caller: &Caller) {
-    let policy = caller.policy();
-    pending.sort_by_cached_key(|one| {
-        let is_own = caller.is_named(one.request.operation.on_behalf_of.as_ref());
-        (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
-    });
 }
 
 #[cfg(test)]

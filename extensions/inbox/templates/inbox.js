@@ -278,7 +278,11 @@ function move(step) {
     // Leaving the page would lose a reason that the reader has started.
     if ([...document.querySelectorAll("textarea")].some((area) => area.value)) return;
     const current = beside.findIndex((link) => link.pathname === location.pathname);
-    return beside[current < 0 ? 0 : current + step]?.click();
+    if (current >= 0) return beside[current + step]?.click();
+    // A decided request has left the list, so its place is just above the next request.
+    const next = document.querySelector(".next a");
+    if (!next) return beside[0].click();
+    return (step > 0 ? next : beside[beside.findIndex((link) => link.href === next.href) - 1])?.click();
   }
   const links = [...document.querySelectorAll("main :is(.requests, .history) :is(.line, .members) a")];
   const focused = links.indexOf(document.activeElement.closest("li, tr")?.querySelector("a"));
@@ -301,7 +305,10 @@ addEventListener("keydown", (event) => {
 });
 
 const queue = document.querySelector(".queue");
-const currentRow = queue?.querySelector("[aria-current]");
+const nextRequest = document.querySelector(".next a")?.href;
+const currentRow =
+  queue?.querySelector("[aria-current]") ??
+  [...document.querySelectorAll(".queue .requests a")].find((link) => link.href === nextRequest);
 if (currentRow)
   queue.scrollTop =
     currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;

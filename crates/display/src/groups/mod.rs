@@ -18,7 +18,7 @@ use super::{
 mod outliers;
 
 /// Fewer requests are listed one by one.
-const MIN_GROUP_SIZE: usize = 3;
+pub const MIN_GROUP_SIZE: usize = 3;
 
 /// A number is unusual if it is more than this many times the median.
 const OUTLIER_FACTOR: f64 = 10.0;

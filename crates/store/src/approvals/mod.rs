@@ -30,6 +30,7 @@ pub mod listing;
 pub(super) mod locks;
 pub(super) mod newest;
 pub(super) mod pending;
+mod pending_expiry;
 pub mod questions;
 mod recently_approved;
 pub mod requesters;

@@ -25,6 +25,7 @@ use crate::{
         links::login_again_path,
     },
     compression::render_with_parameters,
+    sidebar::Focus,
     view::{
         approval::card::Card,
         controls::{
@@ -60,7 +61,7 @@ struct ApprovalPage {
     receipt: Option<String>,
     /// The list beside the request. A refresh leaves it as it is, so that no row moves.
     queue: Queue,
-    has_just_decided: bool,
+    offers_next: bool,
 }
 
 /// The page for the person on whose behalf the operation was requested, if they have no role that
@@ -113,7 +114,7 @@ pub(super) async fn render_page(
     } else {
         None
     };
-    let has_just_decided = has_just_decided(user, &card.summary);
+    let offers_next = has_just_decided(user, &card.summary) && !card.buttons.is_mine();
     let layout = user.layout(card.title.clone(), if card.is_pending { "/" } else { "" });
     let controls = DecisionControls {
         can_only_deny: card.buttons != Buttons::Decide,
@@ -126,12 +127,13 @@ pub(super) async fn render_page(
     let notices: Vec<_> = card.summary.notices().iter().collect();
     let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
     let rejected = rejected.map_err(|error| user.problem(&error))?;
-    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user, &[id]).await };
+    let focus = if offers_next { Focus::After(&request.approval) } else { Focus::On(&[id]) };
+    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user, focus).await };
 
     let _permit = inbox.service.limiter().total(Limit::Layouts).acquire().await;
     let (card, details) = request.lay_out(&rejected);
     let page = ApprovalPage {
-        has_just_decided,
+        offers_next,
         layout,
         card,
         details,

@@ -13,7 +13,11 @@ use serde::Deserialize;
 use uuid::{Uuid, fmt::Hyphenated};
 
 use super::{choose_workspace::WorkspaceFields, result_filter::ResultFilter};
-use crate::{form::Trimmed, history_query::HistoryQuery};
+use crate::{
+    form::Trimmed,
+    history_query::HistoryQuery,
+    view::list::paging::{PageCursor, PageStart},
+};
 
 /// Why a form's filters cannot be applied, as a sentence to show above that form.
 pub(super) struct InvalidFilter(pub(super) String);
@@ -50,7 +54,9 @@ pub(crate) struct ListQuery {
     /// The requester's principal. Only the pending list uses it.
     requester: Trimmed,
     on_behalf_of: Trimmed,
-    /// The number of the pending list's page.
+    /// The [`PageCursor`] of the pending list's page.
+    after: Trimmed,
+    /// The number of that page, in a link without a cursor.
     page: Trimmed,
 }
 
@@ -104,19 +110,20 @@ impl ListQuery {
         })
     }
 
-    /// The first page, unless the query has the number of another.
-    pub(super) fn page_number(&self) -> usize {
-        self.page.as_str().parse().unwrap_or(1)
+    /// The first page, unless the query names another.
+    pub(super) fn page_start(&self) -> PageStart {
+        match PageCursor::parse(&self.after) {
+            Some(cursor) => PageStart::After(cursor),
+            None => PageStart::Number(self.page.as_str().parse().unwrap_or(1)),
+        }
     }
 
     /// The link to a page of the same pending list.
-    pub(super) fn page_link(&self, namespace: &Namespace, number: usize) -> String {
-        let number = number.to_string();
+    pub(super) fn page_link(&self, namespace: &Namespace, cursor: Option<PageCursor>) -> String {
+        let cursor = cursor.map(|cursor| cursor.to_string()).unwrap_or_default();
         let mut fields = self.pending_fields();
-        if !self.before.is_empty() {
-            fields.push(("before", self.before.as_str()));
-        }
-        fields.push(("page", &number));
+        fields.extend([("before", self.before.as_str()), ("after", cursor.as_str())]);
+        fields.retain(|(_, value)| !value.is_empty());
         link("/", namespace, &fields)
     }
 

@@ -28,6 +28,7 @@ use crate::{
     Inbox,
     auth::current_user::CurrentUser,
     form::Query,
+    sidebar::Focus,
     view::{
         approval::{card::as_of, status::own_approval_heading},
         controls::draft::Draft,
@@ -193,8 +194,17 @@ async fn render_outcomes(
     let recorded = outcomes.iter().filter(|outcome| outcome.refusal.is_none()).count();
     let layout = user.layout(format!("{recorded} of {} decisions recorded", outcomes.len()), "");
     let unsent = if recorded < outcomes.len() { draft.place(&[]).1 } else { None };
-    let queue = inbox.queue(user, &[]).await;
+    let queue = read_queue(inbox, user, &outcomes).await;
     render(StatusCode::OK, &OutcomesPage { layout, outcomes, unsent, url, queue })
+}
+
+/// Continues after the first recorded decision, so that no request between two of them is skipped.
+async fn read_queue(inbox: &Inbox, user: &CurrentUser, outcomes: &[DecisionOutcome]) -> Queue {
+    let decided = match outcomes.iter().find(|outcome| outcome.refusal.is_none()) {
+        Some(first) => inbox.service.visible(&user.caller, &user.namespace, first.id).await.ok(),
+        None => None,
+    };
+    inbox.queue(user, decided.as_deref().map_or(Focus::On(&[]), Focus::After)).await
 }
 
 async fn read(inbox: &Inbox, user: &CurrentUser, id: Uuid) -> Result<proto::Approval, Error> {

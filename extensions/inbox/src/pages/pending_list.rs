@@ -159,8 +159,8 @@ async fn render_page(
 
     let mut mine = queue::rows(mine);
     let mut others = queue::rows(others);
-    let link_to = |number| query.page_link(namespace, number);
-    let paging = Paging::cut(&mut mine, &mut others, query.page_number(), link_to);
+    let link_to = |cursor| query.page_link(namespace, cursor);
+    let paging = Paging::cut(&mut mine, &mut others, &query.page_start(), link_to);
 
     let similar_workspaces = if mine.is_empty() && others.is_empty() {
         choose_workspace::similar(inbox, user, "/", &query.workspace, &fields).await

@@ -19,6 +19,7 @@ use crate::{
     auth::{current_user::CurrentUser, links::login_again_path},
     compression::render_with_parameters,
     form::Query,
+    sidebar::Focus,
     view::{
         approval::{
             card::{Card, MAX_REVIEW_REQUESTS},
@@ -136,7 +137,8 @@ pub(super) async fn render_page(
     let notices: Vec<_> = requests.iter().flat_map(|one| one.card.summary.notices()).collect();
     let rejected = inbox.service.rejected_requests(&user.caller, namespace, &notices).await;
     let rejected = rejected.map_err(|error| user.problem(&error))?;
-    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user, ids).await };
+    let focus = Focus::On(ids);
+    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user, focus).await };
 
     let mut page = ReviewPage {
         layout: user.layout("", ""),

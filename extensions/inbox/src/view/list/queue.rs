@@ -1,14 +1,18 @@
 //! The pending requests in the order in which a person should read them, with groups as one row.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, ops::Range};
 
 use approval_display::groups::{self, Rarity};
 use askama::filters::HtmlSafeOutput;
+use uuid::Uuid;
 
 use super::row::Row;
-use crate::view::{
-    approval::notices::shared_labels,
-    text::{self, Html, sentence},
+use crate::{
+    position::Position,
+    view::{
+        approval::notices::shared_labels,
+        text::{self, Html, sentence},
+    },
 };
 
 /// The maximum number of requests that the row of a group names.
@@ -21,6 +25,9 @@ pub(crate) const MAX_GROUP_LINES: usize = 250;
 /// many again, so that a large group cannot push out the rows below it.
 pub(crate) const MAX_SIDEBAR_LINES: usize = 50;
 
+/// How many rows that list has below its request's row, if there are that many.
+const MIN_ROWS_BELOW: usize = 5;
+
 pub(crate) enum ListRow {
     One(Box<Row>),
     Several(Group),
@@ -30,6 +37,8 @@ pub(crate) enum ListRow {
 pub(crate) struct Group {
     pub(crate) heading: Html,
     pub(crate) link: String,
+    /// The position of its most urgent request.
+    position: Position,
     /// The age of the request that expires first.
     pub(crate) age: String,
     /// That request's remaining time, if it is short.
@@ -46,13 +55,14 @@ impl Group {
         let heading =
             heading_html(&groups::row_heading(&first.card.summary, rows.len(), text::name));
         let link = first.group_link.clone();
+        let position = first.position;
         let age = first.age.clone();
         let expiry_warning = first.card.expiry_warning.clone();
         let has_different_reasons = rows.iter().any(|row| row.reason != first.reason);
 
         let rows = sort_by_rarity(rows);
 
-        Some(Self { heading, link, age, expiry_warning, has_different_reasons, rows })
+        Some(Self { heading, link, position, age, expiry_warning, has_different_reasons, rows })
     }
 
     /// The flagged requests. Without any, the first ones if their titles name values, because the
@@ -95,17 +105,23 @@ impl Group {
     /// How many flagged requests [`Self::lines`] leaves out.
     pub(crate) fn unlisted_flagged(&self, current: &str) -> usize {
         let flagged = self.rows.iter().filter(|row| row.is_flagged()).count();
-        flagged.saturating_sub(self.lines(current).len())
+        flagged - self.lines(current).iter().filter(|row| row.is_flagged()).count()
     }
 
     /// The requests to list beside the one with the id `current`. Its own group lists more.
     pub(crate) fn lines(&self, current: &str) -> Vec<&Row> {
-        if self.rows.iter().any(|row| row.card.id == current) {
-            self.rows.iter().take(MAX_SIDEBAR_LINES).collect()
-        } else {
-            self.previews()
+        match self.rows.iter().position(|row| row.card.id == current) {
+            Some(index) => self.rows[window_around(index, self.rows.len())].iter().collect(),
+            None => self.previews(),
         }
     }
+}
+
+/// The [`MAX_SIDEBAR_LINES`] indexes of a list that are closest to one of them.
+pub(crate) fn window_around(index: usize, length: usize) -> Range<usize> {
+    let last_start = length.saturating_sub(MAX_SIDEBAR_LINES);
+    let start = index.saturating_sub(MAX_SIDEBAR_LINES / 2).min(last_start);
+    start..length.min(start + MAX_SIDEBAR_LINES)
 }
 
 /// Puts the rarest difference first. A notice's flag counts as a difference too, so that a flag on
@@ -150,7 +166,14 @@ impl ListRow {
         }
     }
 
-    fn requests(&self) -> &[Row] {
+    pub(super) fn position(&self) -> Position {
+        match self {
+            Self::One(row) => row.position,
+            Self::Several(group) => group.position,
+        }
+    }
+
+    pub(super) fn requests(&self) -> &[Row] {
         match self {
             Self::One(row) => std::slice::from_ref(&**row),
             Self::Several(group) => &group.rows,
@@ -192,50 +215,81 @@ fn describe_counts(all: usize, severe: usize, flagged: usize) -> String {
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) rows: Vec<ListRow>,
-    /// How many further requests have no row, because the sidebar could not list them.
-    pub(crate) skipped: usize,
-    /// How many of those have high severity.
-    pub(crate) skipped_severe: usize,
+    /// The request whose neighbours are listed. `None` for the start of the list.
+    pub(crate) focus: Option<Uuid>,
+    /// The further requests that have no row, because the sidebar could not list them.
+    pub(crate) skipped_above: Vec<Position>,
+    pub(crate) skipped_below: Vec<Position>,
     /// Whether some pending requests were not read, because they are too many or too large.
     pub(crate) is_partial: bool,
 }
 
 impl Queue {
-    /// The first rows, which the sidebar lists.
+    /// The rows that the sidebar lists.
     pub(crate) fn listed(&self) -> &[ListRow] {
-        let mut lines = 0;
-        for (index, row) in self.rows.iter().enumerate() {
-            lines += row.line_count();
-            if lines > MAX_SIDEBAR_LINES {
-                return &self.rows[..index];
-            }
-        }
-        &self.rows
+        &self.rows[self.listed_range()]
     }
 
-    /// What the sidebar leaves out, so that its end is not taken for the end of the inbox.
-    pub(crate) fn unlisted_note(&self) -> Option<String> {
-        let rest = &self.rows[self.listed().len()..];
+    /// A group takes several lines, so not all rows may fit.
+    fn listed_range(&self) -> Range<usize> {
+        let focused = self.rows.iter().position(|row| self.focus_in(row).is_some());
+        let mut end = self.rows.len().min(focused.unwrap_or(0) + 1 + MIN_ROWS_BELOW);
+        let mut start = 0;
+        while !self.fits(start..end) {
+            start += 1;
+        }
+        while end < self.rows.len() && self.fits(start..end + 1) {
+            end += 1;
+        }
+        start..end
+    }
+
+    fn fits(&self, range: Range<usize>) -> bool {
+        self.rows[range].iter().map(ListRow::line_count).sum::<usize>() <= MAX_SIDEBAR_LINES
+    }
+
+    fn focus_in<'a>(&self, row: &'a ListRow) -> Option<&'a Row> {
+        row.requests().iter().find(|one| Some(one.position.id()) == self.focus)
+    }
+
+    /// What precedes the sidebar's first row, because the most urgent requests are there.
+    pub(crate) fn note_above(&self) -> Option<String> {
+        let rows = &self.rows[..self.listed_range().start];
+        Some(format!("Above these: {}", self.count_unlisted(rows, &self.skipped_above)?))
+    }
+
+    /// What follows the sidebar's last row, so that its end is not taken for the end of the inbox.
+    pub(crate) fn note_below(&self) -> Option<String> {
+        let rows = &self.rows[self.listed_range().end..];
+        match self.count_unlisted(rows, &self.skipped_below) {
+            Some(counts) => Some(format!("Not listed here: {counts}")),
+            None if self.is_partial => {
+                Some("Some pending requests are not listed here.".to_owned())
+            }
+            None => None,
+        }
+    }
+
+    fn count_unlisted(&self, rows: &[ListRow], skipped: &[Position]) -> Option<String> {
         let at_least = if self.is_partial { "at least " } else { "" };
 
-        if self.skipped > 0 {
+        if !skipped.is_empty() {
             // A skipped request's flags are unknown, and a partial count would play them down.
-            let unlisted: Vec<&Row> = rest.iter().flat_map(ListRow::requests).collect();
-            let severe = unlisted.iter().filter(|row| row.card.is_severe()).count();
-            let counts =
-                describe_counts(unlisted.len() + self.skipped, severe + self.skipped_severe, 0);
-            Some(format!("Not listed here: {at_least}{counts}. The inbox shows their flags."))
-        } else if !rest.is_empty() {
-            Some(format!("Not listed here: {at_least}{}.", describe_unlisted(rest)))
-        } else if self.is_partial {
-            Some("Some pending requests are not listed here.".to_owned())
+            let described = rows.iter().flat_map(ListRow::requests).map(|row| &row.position);
+            let all: Vec<&Position> = described.chain(skipped).collect();
+            let severe = all.iter().filter(|position| position.is_severe()).count();
+            let counts = describe_counts(all.len(), severe, 0);
+            Some(format!("{at_least}{counts}. The inbox shows their flags."))
+        } else if !rows.is_empty() {
+            Some(format!("{at_least}{}.", describe_unlisted(rows)))
         } else {
             None
         }
     }
 
     pub(crate) fn size(&self) -> usize {
-        self.rows.iter().map(|row| row.requests().len()).sum::<usize>() + self.skipped
+        let described: usize = self.rows.iter().map(|row| row.requests().len()).sum();
+        described + self.skipped_above.len() + self.skipped_below.len()
     }
 
     /// The flag of the request with this id, if it is unlike the rest of its group.
@@ -246,6 +300,7 @@ impl Queue {
 
     /// The request to offer after a decision.
     pub(crate) fn next_request(&self) -> Option<&Row> {
-        self.rows.first()?.requests().first()
+        let focused = self.rows.iter().find_map(|row| self.focus_in(row));
+        focused.or_else(|| self.rows.first()?.requests().first())
     }
 }

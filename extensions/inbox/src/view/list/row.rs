@@ -18,15 +18,19 @@ use approval_service::{
 use askama::filters::HtmlSafeOutput;
 use prost_types::Timestamp;
 
-use crate::view::{
-    approval::card::{Card, as_of, has_request_in_title},
-    controls::buttons::Buttons,
-    text::{self, Html, non_empty, sentence},
+use crate::{
+    position::Position,
+    view::{
+        approval::card::{Card, as_of, has_request_in_title},
+        controls::buttons::Buttons,
+        text::{self, Html, non_empty, sentence},
+    },
 };
 
 /// All strings are safe to display as they are.
 pub(crate) struct Row {
     pub(crate) card: Card,
+    pub(crate) position: Position,
     pub(crate) title: TitleContents,
     pub(crate) parameters: Summary,
     /// The parameter that best tells apart the list's requests with this title, for a [`sentence`].
@@ -86,6 +90,7 @@ impl Row {
     fn new(described: Described<'_>, difference: Option<String>, reader: &Reader<'_>) -> Self {
         let Described { approval, card, title, parameters } = described;
         Self {
+            position: Position::of(approval, reader.caller()),
             difference,
             reason: first_reason(approval, &card, reader),
             age: match reader.now().duration_since(approval.request.create_time).as_secs() {
