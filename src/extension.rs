@@ -17,7 +17,10 @@ pub use approval_limits as limits;
 pub use approval_runtime::http_client;
 pub use approval_store::{
     StoreError,
-    approvals::listing::{BudgetUses, Page},
+    approvals::{
+        listing::{BudgetUses, Page},
+        questions::DistinctQuestions,
+    },
     views::TrafficCounts,
 };
 

@@ -150,7 +150,7 @@ pub fn user_or_you(on_behalf_of: &str, is_reader: bool) -> String {
 }
 
 /// Any character outside ASCII may resemble one of the word's letters.
-fn may_look_like_you(name: &str) -> bool {
+pub(crate) fn may_look_like_you(name: &str) -> bool {
     let mut pairs = name.chars().zip("you".chars());
     name.chars().count() == "you".len()
         && pairs.all(|(found, letter)| !found.is_ascii() || found.eq_ignore_ascii_case(&letter))

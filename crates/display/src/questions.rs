@@ -3,11 +3,30 @@
 //! The order only helps the reader. A requester can copy parameters to make any request the
 //! closest, so none of them is ever left out.
 
+use approval_api::question::author;
 use approval_core::approval::Operation;
 use serde_json::Value;
 
+use crate::{ActorName, actor::may_look_like_you};
+
 /// How many questions a page or `show` prints with their differences. It links the others.
 pub const MAX_SHOWN_QUESTIONS: usize = 5;
+
+/// Who asked a question, as the start of a sentence. Escaped.
+pub fn asker(name: &ActorName, by_reviewer: bool, is_reader: bool) -> String {
+    let short_name = name.short_name();
+    if is_reader {
+        "You".to_owned()
+    } else if name.is_empty() {
+        author(by_reviewer).to_owned()
+    } else if by_reviewer {
+        format!("The program {short_name}")
+    } else if may_look_like_you(&short_name) {
+        name.name_and_principal()
+    } else {
+        short_name
+    }
+}
 
 /// For each earlier operation, the number of values in which it differs from `operation`. The
 /// workspace counts as a value.
@@ -46,6 +65,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_the_reader_is_called_you() {
+        for (alias, by_reviewer, is_reader, expected) in [
+            ("sam", false, true, "You"),
+            ("sam", false, false, "sam"),
+            ("You", false, false, "You (corp:7)"),
+            ("linter", true, false, "The program linter"),
+        ] {
+            assert_eq!(asker(&ActorName::new("corp:7", alias), by_reviewer, is_reader), expected);
+        }
+    }
 
     #[test]
     fn each_changed_added_or_removed_value_counts_once() {

@@ -11,7 +11,7 @@ use crate::comparison::Comparison;
 
 /// All its strings are escaped, except for the notice's quotation.
 pub struct Question {
-    /// Says when it was asked, quotes it, and names the earlier request.
+    /// Says who asked it and when, quotes it, and names the earlier request.
     pub notice: Notice,
     /// The earlier request's workspace and this one's, if they differ.
     pub workspaces: Option<[String; 2]>,
@@ -31,8 +31,9 @@ impl Question {
         rule: &ActionPolicy,
         reader: Option<&str>,
     ) -> Self {
+        let is_readers_question = reader == Some(earlier.closed_by.as_str());
         let mut question = Self {
-            notice: notices::question(approval, earlier),
+            notice: notices::question(approval, earlier, is_readers_question),
             workspaces: None,
             comparison: None,
             unchanged: None,
@@ -51,8 +52,7 @@ impl Question {
         }
         if question.workspaces.is_none() && question.comparison.is_none() {
             let asker = ActorName::of(earlier, &earlier.closed_by, &earlier.closed_by_alias);
-            let name =
-                if reader == Some(earlier.closed_by.as_str()) { "you" } else { asker.name() };
+            let name = if is_readers_question { "you" } else { asker.name() };
             question.unchanged = Some(format!("Nothing has changed since {name} asked"));
         }
         question

@@ -2,10 +2,13 @@
 
 use std::cmp::Reverse;
 
-use approval_core::{approval::ApprovalView, error::Error};
+use approval_core::{
+    approval::{ApprovalView, Request},
+    error::Error,
+};
 use approval_display::questions::{MAX_SHOWN_QUESTIONS, distances};
 use approval_engine::auth::{Caller, permissions::Rpc};
-use approval_store::approvals::questions::SentBackRequest;
+use approval_store::approvals::questions::{DistinctQuestions, SentBackRequest};
 use uuid::Uuid;
 
 use crate::rpc::ApprovalService;
@@ -30,6 +33,23 @@ impl SentBack {
 }
 
 impl ApprovalService {
+    /// The questions for a group's page, from the workspaces that the caller may list. `oldest` is
+    /// the group's oldest request, so that no request's own page reaches further back.
+    pub async fn group_questions(
+        &self,
+        caller: &Caller,
+        oldest: &Request,
+    ) -> Result<DistinctQuestions, Error> {
+        let scope = caller.scope_for(Rpc::ListApprovals, &oldest.namespace);
+        let scope = scope.ok_or(Error::RoleMissing)?;
+
+        let store = self.store.of(caller);
+        let questions =
+            store.distinct_questions(oldest, scope.roots(), MAX_SHOWN_QUESTIONS).await?;
+        caller.check_again()?;
+        Ok(questions)
+    }
+
     /// `requests` are those that the caller may list, newest first. If there are too many to read,
     /// those of the approval's own workspace come first, and the rest follow unranked.
     pub(super) async fn rank_sent_back(

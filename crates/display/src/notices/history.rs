@@ -11,6 +11,7 @@ use approval_core::approval::{
 use prost_types::Timestamp;
 
 use super::{Message, NO_LABEL, note, shell_warnings, warning};
+use crate::{ActorName, questions::asker};
 
 const LIFTED: &str = ", but that denial was lifted.";
 
@@ -122,14 +123,18 @@ fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
     }
 }
 
-/// The notice that introduces the question with which an approver sent `earlier` back.
-pub fn question(approval: &Approval, earlier: &Approval) -> Notice {
+/// The notice that introduces the question with which an approver sent `earlier` back. It names
+/// that approver, so the reader must be allowed to read `earlier`.
+pub fn question(approval: &Approval, earlier: &Approval, is_readers_question: bool) -> Notice {
     let time = earlier.decide_time.unwrap_or_default();
-    let by_reviewer = earlier.is_decided_by_reviewer();
+    let name = ActorName::new(&earlier.closed_by, &earlier.closed_by_alias);
+    let name = if earlier.erase_time.is_some() { ActorName::default() } else { name };
+    let who = asker(&name, earlier.is_decided_by_reviewer(), is_readers_question);
+
     let notice = if earlier.request_hash == approval.request_hash {
-        change_requested(author(by_reviewer), "this operation", time)
+        change_requested(&who, "this operation", time)
     } else {
-        sent_back(by_reviewer, time, 1)
+        follows_change_request(one_sent_back(&who, time))
     };
     Notice { approval_id: earlier.id.clone(), quote: earlier.close_reason.clone(), ..notice }
 }
@@ -152,10 +157,17 @@ fn sent_back(by_reviewer: bool, time: Timestamp, count: u32) -> Notice {
         };
         Message::at(&event, time, ". Check everything that differs from them.")
     } else {
-        let who = author(by_reviewer);
-        let event = format!("{who} sent back an earlier request from this requester");
-        Message::at(&event, time, ". Check everything that differs from it.")
+        one_sent_back(author(by_reviewer), time)
     };
+    follows_change_request(message)
+}
+
+fn one_sent_back(who: &str, time: Timestamp) -> Message {
+    let event = format!("{who} sent back an earlier request from this requester");
+    Message::at(&event, time, ". Check everything that differs from it.")
+}
+
+fn follows_change_request(message: Message) -> Notice {
     let notice = warning(NoticeKind::ActionChangeRequested, "Follows a change request", message);
     Notice { scope: NoticeScope::Request.into(), ..notice }
 }

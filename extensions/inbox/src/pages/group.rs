@@ -29,6 +29,7 @@ use crate::{
         layout::{Layout, redirect, render},
         list::{
             flags,
+            questions::GroupQuestions,
             queue::{Group, MAX_GROUP_LINES, heading_html},
             row::Row,
         },
@@ -77,6 +78,7 @@ struct GroupPage {
     reason: Option<String>,
     /// The flagged ones come first.
     lines: Vec<RequestLine>,
+    questions: GroupQuestions,
     /// The notices about other operations.
     earlier: Earlier,
     /// Whether the rows differ in those notices, so that each row must name its own.
@@ -100,7 +102,7 @@ impl GroupPage {
     /// The lines above the group's notices, which must not push a flagged request off the screen.
     /// Empty if there are no notices.
     fn first_lines(&self) -> &[RequestLine] {
-        if self.earlier.is_empty() {
+        if self.earlier.is_empty() && self.questions.is_empty() {
             return &[];
         }
         &self.lines[..self.lines.iter().take_while(|line| line.row.is_flagged()).count()]
@@ -134,6 +136,7 @@ pub(super) async fn render_page(
     let omitted = omitted + rows.len().saturating_sub(MAX_GROUP_LINES);
     rows.truncate(MAX_GROUP_LINES);
     let earlier = read_earlier(inbox, user, &rows).await?;
+    let questions = read_questions(inbox, user, &rows).await?;
 
     let is_reason_shared = rows.iter().all(|row| row.reason == rows[0].reason);
     let reason = if is_reason_shared { rows[0].reason.clone() } else { None };
@@ -191,6 +194,7 @@ pub(super) async fn render_page(
         common: shown_common.unwrap_or_default(),
         reason,
         lines,
+        questions,
         earlier,
         has_different_labels,
         omitted,
@@ -220,6 +224,21 @@ async fn read_earlier(inbox: &Inbox, user: &CurrentUser, rows: &[Row]) -> Result
     let rejected: Vec<_> = rejected.iter().collect();
     let titles = RejectedTitles::new(&rejected, &pending, user.caller.policy());
     Ok(Earlier::of_group(rows, &titles))
+}
+
+/// The questions flag no row, or one of them would disable "Select all" for a whole day.
+async fn read_questions(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    rows: &[Row],
+) -> Result<GroupQuestions, Error> {
+    let requests = rows.iter().map(|row| &row.request);
+    let Some(oldest) = requests.min_by_key(|request| request.create_time) else {
+        return Ok(GroupQuestions::default());
+    };
+
+    let questions = inbox.service.group_questions(&user.caller, oldest).await?;
+    Ok(GroupQuestions::new(&questions, oldest, &user.caller))
 }
 
 /// A title does not identify its workspace if another one has the same name and shortened id.

@@ -3,5 +3,6 @@
 pub(crate) mod budget_use;
 pub(crate) mod flags;
 pub(crate) mod paging;
+pub(crate) mod questions;
 pub(crate) mod queue;
 pub(crate) mod row;

@@ -1,7 +1,9 @@
 //! An approval in a list: the inbox, a group or the history.
 
+use std::sync::Arc;
+
 use approval_api::{escape::prose, proto};
-use approval_core::approval::ApprovalView;
+use approval_core::approval::{ApprovalView, Request};
 use approval_display::{
     self as display, LATE_SECONDS, RowRequester,
     difference::differences,
@@ -30,6 +32,7 @@ use crate::{
 /// All strings are safe to display as they are.
 pub(crate) struct Row {
     pub(crate) card: Card,
+    pub(crate) request: Arc<Request>,
     pub(crate) position: Position,
     pub(crate) title: TitleContents,
     pub(crate) parameters: Summary,
@@ -90,6 +93,7 @@ impl Row {
     fn new(described: Described<'_>, difference: Option<String>, reader: &Reader<'_>) -> Self {
         let Described { approval, card, title, parameters } = described;
         Self {
+            request: approval.request.clone(),
             position: Position::of(approval, reader.caller()),
             difference,
             reason: first_reason(approval, &card, reader),
