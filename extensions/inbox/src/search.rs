@@ -34,8 +34,8 @@ use crate::{
     },
 };
 
-/// Phones replace the plain quotation marks as people type.
-const QUOTATION_MARKS: [char; 10] = ['"', '\'', '`', '“', '”', '„', '‘', '’', '«', '»'];
+/// The marks that remain after [`simplify`].
+const QUOTATION_MARKS: [char; 5] = ['"', '\'', '`', '«', '»'];
 
 impl Inbox {
     /// Keeps the approvals in which each word occurs, ignoring case, accents and quotation marks
@@ -142,22 +142,34 @@ fn operation_matches(
     ]);
     texts.extend(operation.on_behalf_of.iter().map(ToString::to_string));
     let text = normalise(&texts.join(" ")) + &searchable_text(&operation.context, &rule);
-    let text = without_accents(&without_hidden_values(&text));
+    let text = simplify(&without_hidden_values(&text));
 
     // Parts of an id do not match, or a search for "42" would find random requests.
     let id = id.to_string();
-    without_accents(&normalise(words))
+    simplify(&normalise(words))
         .split_whitespace()
         .map(unquoted)
         .all(|word| word == id || word == short_id(&id) || !find_matches(&text, word).is_empty())
 }
 
-/// Drops the Combining Diacritical Marks. The marks of other blocks are often whole vowels.
-fn without_accents(text: &str) -> String {
+/// Drops accents, and restores the punctuation that phones replace as people type.
+fn simplify(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();
     }
-    text.nfd().filter(|c| !('\u{300}'..='\u{36f}').contains(c)).collect()
+
+    let mut simple = String::with_capacity(text.len());
+    for c in text.nfd() {
+        match c {
+            // Only the Combining Diacritical Marks. Those of other blocks are often whole vowels.
+            '\u{300}'..='\u{36f}' => {}
+            '‘' | '’' => simple.push('\''),
+            '“' | '”' | '„' => simple.push('"'),
+            '—' => simple.push_str("--"),
+            c => simple.push(c),
+        }
+    }
+    simple
 }
 
 fn unquoted(word: &str) -> &str {

@@ -6,7 +6,7 @@ use super::{
     People,
     name::{Name, split_names},
 };
-use crate::approval::case_fold::fold;
+use crate::approval::case_fold;
 
 /// Selects the rows that name somebody. All its strings are folded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +45,11 @@ impl PersonFilter {
             }
         }
     }
+}
+
+/// Phones replace the apostrophe of `o'brien` as people type.
+fn fold(text: &str) -> String {
+    case_fold::fold(text).replace('’', "'")
 }
 
 /// `ann@corp` is only the start of an address.
@@ -93,6 +98,7 @@ mod tests {
             ("ann@corp.example", "d'ann@corp.example", false),
             ("ann@corp.example", "ann@corp.example.org", false),
             ("d'ann@corp.example", "for d'ann@corp.example.", true),
+            ("d’ann@corp.example", "d'ann@corp.example", true),
             ("corp:ann", "corp:ann", true),
             ("corp:ann", "corp:anna", false),
             ("system:sa:agent-7", "k8s:system:sa:agent-7", true),
