@@ -152,20 +152,31 @@ impl ApprovalService {
             budget_uses,
         } = search;
         let scope = caller.scope_for(Rpc::ListApprovals, namespace).ok_or(Error::RoleMissing)?;
+        let store = self.store.of(caller);
+
+        let person = person.map(|text| PersonFilter::new(&text, caller.policy().people()));
+        let addresses = person.as_ref().map(PersonFilter::addresses).unwrap_or_default();
+        let alias_users = if addresses.is_empty() || budget_uses == BudgetUses::Excluded {
+            Vec::new()
+        } else {
+            store.users_of_aliases(&addresses).await?
+        };
+
         let filter = Filter {
             workspaces: Selection::of(&workspaces, include_descendants),
             visible_roots: scope.roots().map(<[WorkspaceId]>::to_vec),
             states,
             category,
             actions,
-            person: person.map(|text| PersonFilter::new(&text, caller.policy().people())),
+            person,
+            alias_users,
             on_behalf_of,
             id_suffix,
             period,
             is_by_request_time,
             budget_uses,
         };
-        let found = self.store.of(caller).approvals(namespace, &filter, before, size).await?;
+        let found = store.approvals(namespace, &filter, before, size).await?;
         caller.check_again()?;
         Ok(found)
     }

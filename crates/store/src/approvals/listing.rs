@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::HashSet};
 
-use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
+use approval_api::names::{Action, Namespace, OnBehalfOf, Principal, WorkspaceId};
 use approval_core::approval::{
     ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, category::Category,
     id_suffix::IdSuffix, people::filter::PersonFilter, period::Period, stop::Stop,
@@ -35,6 +35,8 @@ pub struct Filter {
     pub actions: Vec<Action>,
     /// The requester, or anybody who has decided or changed the approval.
     pub person: Option<PersonFilter>,
+    /// The principals whose budget uses also count as that person's, unless they were erased.
+    pub alias_users: Vec<Principal>,
     /// An exact name.
     pub on_behalf_of: Option<OnBehalfOf>,
     pub id_suffix: Option<IdSuffix>,
@@ -300,9 +302,16 @@ impl PageScan<'_> {
             && category.is_none_or(|category| category.includes(one.status))
             && period.includes(one.request_time, run_time)
             && (actions.is_empty() || actions.contains(&one.action))
-            && person.as_ref().is_none_or(|person| person.matches(&one.names))
+            && person
+                .as_ref()
+                .is_none_or(|person| person.matches(&one.names) || self.is_by_alias_user(one))
             && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
             && self.filter.id_suffix.as_ref().is_none_or(|suffix| suffix.matches(one.id))
+    }
+
+    fn is_by_alias_user(&self, one: &ListedApproval) -> bool {
+        let user = one.budget_user.as_deref();
+        self.filter.alias_users.iter().any(|principal| Some(principal.as_str()) == user)
     }
 
     /// Removes the approvals of workspaces that are not selected, and returns their number.

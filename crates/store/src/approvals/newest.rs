@@ -192,6 +192,8 @@ pub(crate) struct ListedApproval {
     pub text_bytes: i32,
     /// The names of the requester and of those who acted, one per line, if they were asked for.
     pub names: String,
+    /// The principal of a budget use, if names were asked for and the use was not erased.
+    pub budget_user: Option<String>,
 }
 
 /// The set of approvals that a list query scans.
@@ -291,6 +293,7 @@ pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
         run_time: columns.get("consume_time")?,
         text_bytes: columns.get("text_bytes")?,
         names: columns.get("names")?,
+        budget_user: None,
     })
 }
 

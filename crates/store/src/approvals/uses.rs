@@ -18,7 +18,7 @@ use crate::{
     client::rows::{Columns, sql_limit},
 };
 
-/// The columns of `listed`, for the uses that a subquery selects.
+/// The columns of `listed_use`, for the uses that a subquery selects.
 macro_rules! listed_uses {
     ($label:literal, $uses:literal) => {
         concat!(
@@ -30,7 +30,8 @@ macro_rules! listed_uses {
     NULL::timestamptz AS decide_time, NULL::text AS result, NULL::jsonb AS cancellation,
     octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0) AS text_bytes,
     coalesce(e.requester, '') AS on_behalf_of,
-    CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END AS names
+    CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END AS names,
+    CASE WHEN $5 AND e.budget_use ->> 'erase_time' IS NULL THEN e.actor END AS budget_user
 FROM (",
             $uses,
             ") AS u
@@ -148,7 +149,11 @@ pub(super) async fn newest(
             on.rows(OF_WORKSPACES, &parameters).await?
         }
     };
-    rows.iter().map(listed).collect()
+    rows.iter().map(listed_use).collect()
+}
+
+fn listed_use(row: &Row) -> Result<ListedApproval, StoreError> {
+    Ok(ListedApproval { budget_user: Columns::of(row).get("budget_user")?, ..listed(row)? })
 }
 
 /// The uses with these ids, newest first.

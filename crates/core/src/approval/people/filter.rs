@@ -35,6 +35,15 @@ impl PersonFilter {
         Self::Person(names)
     }
 
+    /// The person's complete addresses. A budget use has no alias, so it is found through the
+    /// principals that have used them.
+    pub fn addresses(&self) -> Vec<String> {
+        match self {
+            Self::Person(names) => names.iter().filter(|name| is_address(name)).cloned().collect(),
+            Self::Part(_) => Vec::new(),
+        }
+    }
+
     /// `lines` has a row's principals, aliases and `on_behalf_of`, one on each line.
     pub fn matches(&self, lines: &str) -> bool {
         let mut lines = lines.lines().map(fold);
@@ -52,11 +61,14 @@ fn fold(text: &str) -> String {
     case_fold::fold(text).replace('’', "'")
 }
 
-/// `ann@corp` is only the start of an address.
 fn is_complete(text: &str) -> bool {
+    is_address(text) || Principal::parse(text).is_ok()
+}
+
+/// `ann@corp` is only the start of an address.
+fn is_address(text: &str) -> bool {
     let domain = Name::parse(text).domain.filter(|_| !text.contains([' ', '<']));
     domain.is_some_and(|domain| domain.trim_matches('.').contains('.'))
-        || Principal::parse(text).is_ok()
 }
 
 /// A complete name can also be a word of the line, or follow a path such as `corp:`.
