@@ -17,7 +17,8 @@ pub use self::{
     request::{reasons, title_line, title_names_user},
     status::{
         LATE_SECONDS, StatusLine, approvals, approvers, follow_up, is_approved_by,
-        late_report_time, lifting, outcome_word, state, state_alone, state_with_expiry, state_word,
+        late_report_time, lifting, outcome_word, shortfall, state, state_alone, state_with_expiry,
+        state_word,
     },
     stops::{
         MATCHES_NOBODY, MAX_COUNTED_APPROVALS, MISTYPED_REASON, NOT_CHECKED, StopScope,

@@ -168,6 +168,18 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = StatusLine> {
     })
 }
 
+/// The words that follow the [`approvers`] of a request which was closed without its quorum. Empty
+/// for any other request.
+pub fn shortfall(approval: &Approval) -> &'static str {
+    // A denial sets the time of the decision too.
+    let was_approved = approval.decide_time.is_some() && approval.state() != ApprovalState::Denied;
+    if was_approved || approval.state() == ApprovalState::Pending {
+        ""
+    } else {
+        ", which was not enough"
+    }
+}
+
 /// Whether the reader has approved a request, as `principal` or with another of their principals.
 pub fn is_approved_by(approval: &Approval, principal: &str) -> bool {
     let mut own = approval.verdicts.iter().filter(|verdict| verdict.approver == principal);

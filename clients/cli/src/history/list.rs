@@ -386,12 +386,17 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         statement(line.by.name(), &times::date(line.time), &line.note, &abbreviate(&line.reason));
     let ended = line.time.map(|_| format!("{state} {ended}")).unwrap_or_default();
 
+    let mut approved = after("approved by ", &display::approvers(approval));
+    if !approved.is_empty() {
+        approved += display::shortfall(approval);
+    }
+
     let mut parts = vec![
         operation,
         listing.difference(approval),
         requested,
         abbreviate(&approval.reason),
-        after("approved by ", &display::approvers(approval)),
+        approved,
         ended,
     ];
     parts.push(after("result reported ", &times::date(display::late_report_time(approval))));

@@ -9,7 +9,8 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        ApprovalView, budget::BudgetUseEvent, people::filter::PersonFilter, period::Period,
+        ApprovalView, State as ApprovalState, budget::BudgetUseEvent, people::filter::PersonFilter,
+        period::Period,
     },
     error::Error,
 };
@@ -18,6 +19,7 @@ use approval_policy::Policy;
 use approval_service::{
     extension::Page,
     proto::{convert, links::link},
+    rpc::read::ApprovalQuery,
 };
 use askama::Template;
 use axum::{
@@ -92,6 +94,8 @@ struct HistoryPage<'a> {
     with_pending: Option<String>,
     /// The link to a text search, if the words were looked up as an id.
     mentions: Option<String>,
+    /// The pending requests with the id that was searched for, if the filters leave them out.
+    pending: Vec<Row>,
     /// The page with the active and the past stops.
     stops: String,
     /// See [`choose_workspace::similar`].
@@ -119,6 +123,7 @@ impl<'a> HistoryPage<'a> {
             stops: link("/stops", &user.namespace, &[]),
             similar_workspaces: Vec::new(),
             mentions: None,
+            pending: Vec::new(),
             days: Vec::new(),
             retention_warning: None,
             searched: None,
@@ -228,8 +233,12 @@ async fn render_page(
         Vec::new()
     };
 
+    let pending =
+        if rows.is_empty() { pending_with_id(inbox, user, query).await? } else { Vec::new() };
+
     let page = HistoryPage {
         similar_workspaces,
+        pending,
         with_pending: match query.state.as_str() {
             "" if query.stop.is_empty() => {
                 Some(link_with(user, query, "state", result_filter::ALL))
@@ -257,6 +266,21 @@ pub(super) fn form_with_problem(
         ..HistoryPage::new(user, query, &[])
     };
     render(StatusCode::BAD_REQUEST, &page)
+}
+
+async fn pending_with_id(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    query: &ListQuery,
+) -> Result<Vec<Row>, Error> {
+    let Some(id_suffix) = typed_id(&query.search_terms()) else { return Ok(Vec::new()) };
+    let search = ApprovalQuery {
+        states: vec![ApprovalState::Pending],
+        id_suffix: Some(id_suffix),
+        ..ApprovalQuery::default()
+    };
+    let found = inbox.find(user, search, None, PAGE_SIZE).await?;
+    inbox.rows(user, &found.approvals).await
 }
 
 /// A search for an id finds only that row. In quotation marks, it also finds the rows that mention
