@@ -13,7 +13,7 @@ use approval_store::{Store, StoreError, approvals::listing::Selection};
 use tokio::time::{error::Elapsed, timeout};
 use uuid::Uuid;
 
-use super::NewStop;
+use super::{NewStop, resume_scope};
 use crate::rpc::{ApprovalService, workspace_names::Deleted};
 
 /// How many open approvals a preview lists. Their titles need their contexts, but the count
@@ -36,6 +36,8 @@ pub struct Impact {
     pub matched: StopMatch,
     /// Whether they may apply to the caller, who then cannot resume them.
     pub bars_caller: bool,
+    /// Whether the caller has no role that resumes them. Only a preview checks this.
+    pub lacks_resume_role: bool,
     /// The ids of a few affected approvals that are still open.
     examples: Vec<Uuid>,
 }
@@ -56,12 +58,25 @@ impl ApprovalService {
             return Err(Error::NotAnApprover);
         };
 
-        let impact = self.impact(caller, stops).await;
+        let lacks_resume_role = self.lacks_resume_role(caller, &stops).await;
+        let impact = Impact { lacks_resume_role, ..self.impact(caller, stops).await };
         let store = self.store.of(caller);
         let examples = timeout(COUNT_TIMEOUT, store.approvals_by_id(&namespace, &impact.examples));
         let examples = log_failure(examples.await).unwrap_or_default();
         caller.check_again()?;
         Ok((impact, examples))
+    }
+
+    /// False if the tree cannot be read, because that must not keep anybody from stopping.
+    async fn lacks_resume_role(&self, caller: &Caller, stops: &[Stop]) -> bool {
+        for stop in stops {
+            if resume_scope(caller, &stop.namespace).is_none()
+                || self.check_scope(caller, Rpc::Resume, stop).await == Err(Error::NotAnApprover)
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// The impact of existing stops, if the caller may create them.

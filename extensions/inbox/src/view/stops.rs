@@ -91,12 +91,13 @@ pub(crate) fn all_of(names: &[String]) -> String {
     }
 }
 
-/// What a stop leaves running in its namespace.
-pub(crate) fn keeps_running(has_workspace: bool, has_requester: bool) -> &'static str {
+/// What a stop leaves out in its namespace. Another stop may cover that, so this never says that
+/// anything keeps running.
+pub(crate) fn not_covered(has_workspace: bool, has_requester: bool) -> &'static str {
     match (has_workspace, has_requester) {
         (false, false) => "",
-        (true, false) => "All other workspaces keep running.",
-        (false, true) => "All other requesters keep running.",
-        (true, true) => "Other requesters keep running, and so does this one in other workspaces.",
+        (true, false) => "This stop doesn't cover other workspaces.",
+        (false, true) => "This stop doesn't cover other requesters.",
+        (true, true) => "This stop doesn't cover other requesters or other workspaces.",
     }
 }

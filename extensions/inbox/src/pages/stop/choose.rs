@@ -19,7 +19,7 @@ use crate::{
     auth::current_user::CurrentUser,
     view::{
         layout::{Layout, redirect, render},
-        stops::{all_of, in_namespace},
+        stops::{all_of, in_namespace, not_covered},
         text,
     },
 };
@@ -35,7 +35,7 @@ struct ChoosePage {
     changes: String,
     /// The preview of everything that the person can stop.
     everything: String,
-    /// What that covers and what keeps running, for a [`text::sentence`].
+    /// What that covers and what it leaves out, for a [`text::sentence`].
     everything_scope: String,
     requesters: Vec<Choice>,
     workspaces: Vec<Choice>,
@@ -53,9 +53,8 @@ pub(crate) async fn page(State(inbox): State<Arc<Inbox>>, user: CurrentUser) -> 
         format!("All requesters, in all workspaces{place}.")
     } else {
         let roots = all_of(&roots);
-        format!(
-            "All requesters in {roots}{place}, and in the workspaces below. All other workspaces keep running."
-        )
+        let others = not_covered(true, false);
+        format!("All requesters in {roots}{place}, and in the workspaces below. {others}")
     };
 
     let recent = inbox.service.recent_callers(&user.caller, &user.namespace).await;

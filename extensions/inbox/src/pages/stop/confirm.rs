@@ -101,13 +101,15 @@ struct ConfirmForm {
     target: String,
     /// How the typed names were corrected. Empty if they were not.
     correction: String,
-    /// What is blocked, and what keeps running.
+    /// What is blocked, and what is not.
     scope: String,
     impact: String,
     is_unchecked: bool,
     is_stopped: bool,
     /// Whether the person could not resume it, because it may apply to them.
     is_own: bool,
+    /// Whether the person could not resume it, because they lack the role.
+    lacks_resume_role: bool,
     /// Set if the person typed the workspace's display name.
     name_as_id: Option<NameAsId>,
     may_have_hooks: bool,
@@ -288,7 +290,7 @@ async fn confirm_form(
 
     let calls = if input.requester.is_empty() { "all calls" } else { "this requester's calls" };
     let below = if has_workspace { " The workspaces below are included." } else { "" };
-    let others = stops::keeps_running(has_workspace, !input.requester.is_empty());
+    let others = stops::not_covered(has_workspace, !input.requester.is_empty());
     // The list only illustrates the count, so a failure must not hide the button.
     let mut examples = inbox.rows(user, &examples).await.unwrap_or_default();
     examples.sort_by_key(|row| row.card.is_pending);
@@ -309,6 +311,7 @@ async fn confirm_form(
         is_unchecked: impact.matched == StopMatch::Unchecked && input != StopInput::default(),
         is_stopped,
         is_own: impact.bars_caller,
+        lacks_resume_role: impact.lacks_resume_role,
         name_as_id: None,
         may_have_hooks: may_have_hooks(user.caller.policy()),
         has_unlisted: impact.cancelled.is_some_and(|count| count as usize > examples.len()),

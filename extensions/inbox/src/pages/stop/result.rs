@@ -12,7 +12,9 @@ use uuid::Uuid;
 
 use super::{
     advice::{Advice, Choice},
-    link_to_stops, resume, runs, stop_ids,
+    link_to_stops,
+    past::PastStop,
+    resume, runs, stop_ids,
 };
 use crate::{
     Inbox,
@@ -20,7 +22,7 @@ use crate::{
     form::Query,
     view::{
         layout::{Layout, Problem, render},
-        stops::{StopLine, all_of, keeps_running},
+        stops::{StopLine, all_of, not_covered},
         text,
     },
 };
@@ -35,9 +37,12 @@ struct ResultPage {
     /// Set if none of the active stops matches anybody.
     advice: Option<Advice>,
     paragraphs: Vec<String>,
+    /// The stops that were resumed, unless retention has deleted their ends.
+    past: Vec<PastStop>,
     /// The links that resume the stops of a mistyped name, if the person may.
     resume_links: Vec<Choice>,
     may_have_hooks: bool,
+    has_several_stops: bool,
     runs: String,
 }
 
@@ -86,7 +91,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
     let mut paragraphs = Vec::new();
     let mut advice = None;
     let heading = if !stopped.is_empty() {
-        let others = keeps_running(!first.workspace_id.is_empty(), !first.requester.is_empty());
+        let others = not_covered(!first.workspace_id.is_empty(), !first.requester.is_empty());
         let below =
             if first.workspace_id.is_empty() { "" } else { " That includes the workspaces below." };
         paragraphs.push(format!("New calls are refused until somebody resumes.{below} {others}"));
@@ -108,8 +113,7 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
             format!("Stopped: {}", targets(&stopped))
         }
     } else if !resumed.is_empty() {
-        paragraphs
-            .push("Somebody has resumed this stop, so it no longer blocks anything.".to_owned());
+        paragraphs.push("This stop has ended, so it no longer blocks calls.".to_owned());
         format!("Resumed: {}", targets(&resumed))
     } else {
         if let StopMatch::Nobody(unknown) = impact.matched {
@@ -132,7 +136,12 @@ async fn read(inbox: &Inbox, user: &CurrentUser, ids: &[Uuid]) -> Result<ResultP
         heading,
         advice,
         paragraphs,
+        past: resumed
+            .into_iter()
+            .filter_map(|line| PastStop::new(namespace, line.clone()))
+            .collect(),
         resume_links: if stopped.is_empty() { Vec::new() } else { resume_links },
+        has_several_stops: lines.len() > 1,
         may_have_hooks: super::confirm::may_have_hooks(caller.policy()),
         runs: link_to_stops(runs::PATH, namespace, ids),
     })
