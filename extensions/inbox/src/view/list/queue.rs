@@ -303,4 +303,11 @@ impl Queue {
         let focused = self.rows.iter().find_map(|row| self.focus_in(row));
         focused.or_else(|| self.rows.first()?.requests().first())
     }
+
+    /// How many requests of high severity precede this one. A phone has no sidebar to show them.
+    pub(crate) fn severe_above(&self, row: &Row) -> usize {
+        let described = self.rows.iter().flat_map(ListRow::requests).map(|one| &one.position);
+        let all = described.chain(&self.skipped_above);
+        all.filter(|position| position.is_severe() && **position < row.position).count()
+    }
 }
