@@ -138,7 +138,7 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     let again = site.ask(asked).await;
     assert_eq!(again.outcome(), Outcome::Pending);
     phone.open(&site.url(&format!("/approvals/{}", id(&again)))).await;
-    phone.see("An approver asked for a change to this operation").await;
+    phone.see("You asked for a change to this operation").await;
 
     let bob = Person::of("bob", site.process.address);
     let shown = bob.runs(&["show", &id(&again)]).await;

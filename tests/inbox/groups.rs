@@ -174,6 +174,10 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
     browser.see("Next request").await;
     browser.picture("decided").await;
     browser.press("link", "Next request").await;
+    browser
+        .run("await page.getByRole('heading', { name: /workspace preview-11[4-8]/ }).waitFor()")
+        .await;
+    browser.press("link", "Drop database orders").await;
     browser.see("Drop database orders in prod-eu?").await;
     browser.press("link", "Deploy checkout").await;
     browser.see("Deploy checkout v42 to prod-eu?").await;

@@ -2,8 +2,13 @@
 
 use futures_util::future::join_all;
 use test_support::{
-    edit::Edit, fixture::Fixture, harness::request, page_reader::check, requests::for_person,
-    server::policy_text, site::Site,
+    edit::Edit,
+    fixture::Fixture,
+    harness::{Caller, request},
+    page_reader::check,
+    requests::for_person,
+    server::policy_text,
+    site::Site,
 };
 
 async fn start() -> Fixture {
@@ -11,13 +16,19 @@ async fn start() -> Fixture {
     Fixture::start_with(|server| server.policy(&policy).inbox()).await
 }
 
-/// Makes requests that form no group, because each is for another person.
-async fn request_separately(fixture: &Fixture, action: &str, count: usize) -> Vec<String> {
-    let ids = (0..count).map(async |number| {
+/// Makes requests that form no group, because each is for another person. They are listed in this
+/// order.
+pub(super) async fn request_separately(
+    backend: &Caller,
+    action: &str,
+    count: usize,
+) -> Vec<String> {
+    let mut ids = Vec::new();
+    for number in 0..count {
         let call = for_person(&format!("agent-{number}"), request(&format!("w{number}"), action));
-        fixture.backend.require_pending(call).await.id
-    });
-    join_all(ids).await
+        ids.push(backend.require_pending(call).await.id);
+    }
+    ids
 }
 
 async fn sidebar(site: &Site, id: &str) -> String {
@@ -34,14 +45,14 @@ fn count_links(sidebar: &str) -> usize {
 async fn sidebar_ends_after_50_rows_and_counts_the_severe_requests_that_it_omits() {
     let fixture = start().await;
     let site = Site::of(&fixture).await;
-    let ordinary = request_separately(&fixture, "delete_workspace", 50).await;
+    let ordinary = request_separately(&fixture.backend, "delete_workspace", 50).await;
     let complete = sidebar(&site, &ordinary[0]).await;
     assert_eq!(count_links(&complete), 50);
     check(&complete, &[">50<"], &["Not listed here"]);
 
-    request_separately(&fixture, "secret_write", 52).await;
+    let severe = request_separately(&fixture.backend, "secret_write", 52).await;
 
-    let cut = sidebar(&site, &ordinary[0]).await;
+    let cut = sidebar(&site, &severe[0]).await;
     assert_eq!(count_links(&cut), 50);
     let note = "Not listed here: 52 more, including 2 of high severity.";
     check(&cut, &[">102<", note, "Open the inbox"], &["Delete workspace"]);
@@ -61,6 +72,9 @@ async fn large_group_does_not_push_other_requests_out_of_the_sidebar() {
 
     assert_eq!(count_links(&listed), 51);
     check(&listed, &["and 10 more", &other], &["Not listed here"]);
+    for id in [&group[0], &group[59]] {
+        check(&sidebar(&site, id).await, &["aria-current", id], &[]);
+    }
 }
 
 /// Makes a group of three previews and one outlier, whose id it returns.
@@ -71,19 +85,19 @@ async fn request_group(fixture: &Fixture) -> String {
     fixture.backend.require_pending_id("orders-prod", "delete_workspace").await
 }
 
-async fn html(site: &Site, path: &str) -> String {
-    site.send("alice", path, None).await.text().await.unwrap()
+pub(super) async fn html(site: &Site, path: &str) -> String {
+    site.send("alice", path, None).await.text().await.unwrap().replace("&#38;", "&")
 }
 
 #[tokio::test]
-async fn request_beyond_the_sidebar_keeps_its_flag() {
+async fn request_beyond_the_first_rows_keeps_its_flag() {
     let fixture = start().await;
     let site = Site::of(&fixture).await;
-    let ordinary = request_separately(&fixture, "delete_workspace", 55).await;
+    let ordinary = request_separately(&fixture.backend, "delete_workspace", 55).await;
     let outlier = request_group(&fixture).await;
 
     let page = html(&site, &format!("/approvals/{outlier}")).await;
-    let note = "Not listed here: 9 more. The inbox shows their flags.";
+    let note = "Above these: 7 more. The inbox shows their flags.";
     check(&page, &["Unlike the rest", ">59<", note], &[]);
 
     let review = format!("/review?approval={}&approval={outlier}", ordinary[0]);
@@ -94,7 +108,7 @@ async fn request_beyond_the_sidebar_keeps_its_flag() {
 async fn long_sidebar_counts_only_the_requests_that_the_person_can_approve() {
     let fixture = start().await;
     let site = Site::of(&fixture).await;
-    let ordinary = request_separately(&fixture, "delete_workspace", 52).await;
+    let ordinary = request_separately(&fixture.backend, "delete_workspace", 52).await;
     let needs_two = fixture.backend.require_pending_id("w1", "org_token_mint").await;
     check(&sidebar(&site, &ordinary[0]).await, &[">53<", "here: 3 more."], &[]);
 
@@ -107,14 +121,14 @@ async fn long_sidebar_counts_only_the_requests_that_the_person_can_approve() {
 async fn inbox_is_grouped_flagged_and_sorted_before_it_is_paged() {
     let fixture = start().await;
     let site = Site::of(&fixture).await;
-    let ordinary = request_separately(&fixture, "delete_workspace", 55).await;
+    let ordinary = request_separately(&fixture.backend, "delete_workspace", 55).await;
     request_group(&fixture).await;
     let severe = fixture.backend.require_pending_id("w1", "secret_write").await;
 
     let first = html(&site, "/").await;
     assert_eq!(count_links(&first), 50);
     let later = "To review on later pages: 10 more, including 1 flagged.";
-    let expected = ["60 requests to review", &severe, "Page 1 of 2", later, "href=\"/?page=2\""];
+    let expected = ["60 requests to review", &severe, "Page 1 of 2", later, "href=\"/?after="];
     check(&first, &expected, &["Previous page", "orders-prod"]);
 
     let second = html(&site, "/?page=2").await;
@@ -126,5 +140,6 @@ async fn inbox_is_grouped_flagged_and_sorted_before_it_is_paged() {
 
     check(&html(&site, "/?page=9").await, &["Page 2 of 2"], &[]);
     check(&html(&site, "/?page=0").await, &["Page 1 of 2"], &[]);
-    check(&html(&site, "/?words=delete").await, &["/?words=delete&", "page=2"], &[]);
+    check(&html(&site, "/?words=delete").await, &["/?words=delete&after="], &[]);
+    check(&html(&site, "/?after=1.x").await, &["Page 1 of 2"], &[]);
 }

@@ -7,10 +7,10 @@ use super::fixture::{LIDAR, Platform, TENANT, User, assert_text};
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn stop_names_its_namespace_and_says_that_the_others_keep_running() {
+async fn stop_names_its_namespace_and_says_that_it_stops_no_other() {
     let platform = Platform::new().await;
     platform.fill_tenants().await;
-    let warning = ["Other namespaces keep running", "Stop all tenants"];
+    let warning = ["This stops no other namespace", "Stop all tenants"];
     let mut phone = platform.phone(User::OnCall, &platform.url("/stop")).await;
     phone.picture("platform-staff-stop-form").await;
     phone.check().await;

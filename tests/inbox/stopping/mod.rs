@@ -4,6 +4,7 @@ use reqwest::StatusCode;
 use test_support::{oidc_inbox::OidcInbox, page_reader::Reader};
 
 mod history;
+mod own_effect;
 mod pages;
 mod phone;
 mod typed_names;
@@ -25,6 +26,11 @@ workspaces = ["payments", "search"]
 role = "admin"
 groups = ["corp:admins"]
 workspaces = ["*"]
+
+[[bindings]]
+role = "admin"
+groups = ["corp:payments-admins"]
+workspaces = ["payments"]
 
 [[bindings]]
 role = "viewer"

@@ -13,7 +13,7 @@ use super::{SAM, active_stops, heading, start, submit, text_of};
 async fn first_choice_stops_each_root_of_the_role() {
     let site = start().await;
     let lead = Reader::new(&site, "leila", &["leads"]).await;
-    let scope = ["payments and search", "workspaces below", "All other workspaces keep running"];
+    let scope = ["payments and search", "workspaces below", "doesn't cover other workspaces"];
     check(&text_of(&lead.read("/stop").await), &scope, &[]);
 
     let page = lead.read("/stop/check").await;

@@ -52,7 +52,7 @@ async fn on_call_stops_a_recent_requester_without_typing_a_name() {
     check_screen(&mut phone, "stop-2-form-requesters", &["tokens:backend", SAM, "kim"]).await;
     phone.press("link", SAM).await;
     let preview =
-        ["Stop sam@corp.example?", "other requesters keep running", "Reason", "Stop sam@"];
+        ["Stop sam@corp.example?", "doesn't cover other requesters", "Reason", "Stop sam@"];
     check_screen(&mut phone, "stop-3-preview", &preview).await;
 
     type_reason(&mut phone, "It deletes every database").await;

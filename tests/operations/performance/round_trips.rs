@@ -54,6 +54,8 @@ const CALLS: &[(Rpc, &str, &str, usize)] = &[
 const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/", "maria", "/", 7),
     ("/", "noor", "/", 7),
+    ("/", "maria", "/?action=delete_workspace&requester=tokens:backend", 8),
+    ("/", "noor", "/?action=delete_workspace&requester=tokens:backend", 8),
     ("/approvals/{id}", "maria", "/approvals/{first}", 8),
     ("/approvals/{id}", "maria", "/approvals/{repeated}", 9),
     ("/approvals/{id}", "noor", "/approvals/{repeated}", 10),
@@ -62,6 +64,7 @@ const PAGES: &[(&str, &str, &str, usize)] = &[
     ("/decided", "maria", "/decided?approval={first}&approval={repeated}", 9),
     ("/history", "maria", "/history", 4),
     ("/history", "noor", "/history", 5),
+    ("/history", "maria", "/history?person=sam@corp.example", 4),
     ("/history.csv", "maria", "/history.csv", 4),
     ("/history.json", "maria", "/history.json", 7),
     ("/history.xlsx", "maria", "/history.xlsx", 4),

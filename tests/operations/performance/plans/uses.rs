@@ -90,6 +90,9 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let query = FactsQuery { to_compare: Some(&approval), ..FactsQuery::default() };
     database.store().facts(&default, &query).await.unwrap();
     database.store().history(&default, &[&approval.request], 200).await.unwrap();
+    let roots = [WorkspaceId::parse("root").unwrap()];
+    database.store().distinct_questions(&approval.request, Some(&roots), 5).await.unwrap();
+    database.store().pending_expire_time(&default, approval.id()).await.unwrap().unwrap();
     let like = [&approval.request.operation];
     let since = approval.request.create_time - Duration::from_hours(1);
     let approved = database.store().recently_approved(&default, &like, since, 250).await.unwrap();
