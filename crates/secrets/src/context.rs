@@ -1,4 +1,4 @@
-//! Finds the fields of a direct context that unmistakably hold secrets.
+//! Finds the fields of a context that unmistakably hold secrets.
 //!
 //! Every gated call gets here, so this reads the JSON text once and builds no tree. Neighbours can
 //! give a secret away, so a string is checked when its list or object ends.

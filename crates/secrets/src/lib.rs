@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | reasons and logs, which no hash covers | [`mask`] | it becomes `***` |
 //! | the proxy, the MCP wrapper and the hook | [`hideable`], [`in_json`], [`commands`] | the caller replaces it with a keyed hash |
-//! | a direct context, whose hash is fixed | [`in_context`] | the caller refuses the call |
+//! | a direct context, and the values that a route reads | [`in_context`] | the caller refuses the call |
 //!
 //! A false alarm blocks an operation or conceals a part of it, so anything ambiguous is no secret.
 //! The input may be hostile, and the work is linear in its length. There is no I/O.

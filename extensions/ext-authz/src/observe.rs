@@ -127,6 +127,9 @@ impl AuthorizationService {
             Ok(Requirement::Gated(terms)) if terms.refusal.is_some() => {
                 (TrafficOutcome::WouldRefuse, Some(RefusalRule::Policy))
             }
+            Ok(Requirement::Gated(terms)) if !terms.secret_fields.is_empty() => {
+                (TrafficOutcome::WouldRefuse, Some(RefusalRule::InvalidOperation))
+            }
             Ok(Requirement::Gated(terms)) if terms.charges.is_empty() => {
                 (TrafficOutcome::WouldHold, None)
             }

@@ -7,7 +7,10 @@ use approval_api::{
     escape::Sentence,
     names::{Principal, Tag},
 };
-use approval_core::approval::{Terms, workspace::Placement};
+use approval_core::{
+    approval::{Terms, workspace::Placement},
+    error::Error,
+};
 use approval_policy::{Policy, Requirement, groups_in};
 use approval_routes::{
     GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, RefusalKind, Treatment, backend::Backend,
@@ -142,6 +145,10 @@ fn describe_gated(policy: &Policy, gated: &GatedRequest, tags: &[Tag]) -> Result
     ) {
         Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
             return Ok(Explanation::new(Outcome::Refuse, refused(403, &why)));
+        }
+        Ok(Requirement::Gated(terms)) if !terms.secret_fields.is_empty() => {
+            let why = Error::Invalid(terms.secret_fields).to_string();
+            return Ok(Explanation::new(Outcome::Invalid, refused(400, &why)));
         }
         Ok(Requirement::Gated(terms)) => {
             let terms =

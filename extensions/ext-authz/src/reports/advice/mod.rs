@@ -129,8 +129,8 @@ impl<'a> Adviser<'a> {
                  route also matches its path, forms and JSON must fit proxy.max_body_bytes.",
             ),
             Some(RefusalRule::InvalidOperation) => Advice::text(
-                "A value that the route or its action needs is missing, invalid or cannot be \
-                 hidden. Run `approvalctl policy explain` with the real request.",
+                "A value that the route or its action needs is missing, is invalid, or has a \
+                 secret that cannot be hidden. Run `approvalctl policy explain` with the real request.",
             ),
             Some(RefusalRule::UnknownUser) => {
                 Advice::text("The proxy did not identify a valid user. Check proxy.on_behalf_of.")
