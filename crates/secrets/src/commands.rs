@@ -18,7 +18,7 @@ use crate::{
     readable::{is_readable, is_switch},
     shapes,
     text::{Encoding, Kind, Secret, hideable_secrets},
-    values::{has_letters_and_digits, is_doubtful, is_random, is_unmistakable},
+    values::{has_letters_and_digits, is_doubtful, is_random, is_secret_value, is_unmistakable},
 };
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
@@ -414,8 +414,8 @@ pub(crate) fn may_be_script(characters: Characters<'_>) -> bool {
     characters.has_all(" ") && characters.has_any("-=")
 }
 
-/// The unmistakable secrets of the commands in a text, which only the rules for commands find. The
-/// text is not parsed, but split at white space.
+/// The likely secrets of the commands in a text, which only the rules for commands find. The text
+/// is not parsed, but split at white space, so hiding one of them could conceal a program.
 pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
     let mut found = Vec::new();
     let mut end = 0;
@@ -441,7 +441,7 @@ pub(crate) fn in_script(text: &str) -> Vec<Secret<'_>> {
         for (at, secret) in secrets {
             let value = words[at][secret.range.clone()].trim_start_matches(['"', '\'']);
             let start = value.as_ptr().addr() - text.as_ptr().addr();
-            if is_unmistakable(secret.name, value) {
+            if is_secret_value(secret.name, value) && !is_doubtful(secret.name, value) {
                 found.push(Secret { range: start..start + value.len(), ..secret });
             }
         }

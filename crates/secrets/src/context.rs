@@ -3,7 +3,7 @@
 //! Every gated call gets here, so this reads the JSON text once and builds no tree. Neighbours can
 //! give a secret away, so a string is checked when its list or object ends.
 
-use std::{borrow::Cow, cell::LazyCell};
+use std::{borrow::Cow, cell::LazyCell, ops::Range};
 
 use crate::{
     authorization,
@@ -14,7 +14,7 @@ use crate::{
     names::{Place, ends_with_any, is_any, is_secret},
     pairs,
     text::{Kind, first_kind},
-    values::{is_resource_name, is_unmistakable},
+    values::{is_hex_digest, is_resource_name, is_unmistakable},
 };
 
 /// An error must stay short, and the sender chooses the names.
@@ -300,11 +300,15 @@ impl Syntax {
             return Some(kind);
         }
         match self {
-            Self::Authorization if !authorization::in_header(text).is_empty() => {
+            Self::Authorization if is_any_refused(text, authorization::in_header(text)) => {
                 Some(Kind::Credentials)
             }
             Self::Command
-                if commands::may_be_script(characters) && !commands::in_script(text).is_empty() =>
+                if commands::may_be_script(characters)
+                    && is_any_refused(
+                        text,
+                        commands::in_script(text).into_iter().map(|one| one.range),
+                    ) =>
             {
                 Some(Kind::Named)
             }
@@ -315,7 +319,11 @@ impl Syntax {
 
 fn is_paired_secret(label: &str, value: &str) -> bool {
     pairs::is_secret_label(label, value) && is_unmistakable(label, value)
-        || !authorization::in_field(label, value).is_empty()
+        || is_any_refused(value, authorization::in_field(label, value))
+}
+
+fn is_any_refused(text: &str, secrets: impl IntoIterator<Item = Range<usize>>) -> bool {
+    secrets.into_iter().any(|secret| !is_hex_digest(&text[secret]))
 }
 
 /// Whether a field names a Kubernetes Secret, so that a `secretKey` beside it selects an entry.

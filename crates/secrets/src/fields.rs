@@ -264,7 +264,7 @@ fn wraps(outer: Secrecy<'_>, name: &str, value: &Json<'_>) -> bool {
     matches!(name, "set" | "value") || !describes && !may_be_command
 }
 
-/// A generated key can look like a digest.
+/// A password can be guessed from its hash.
 fn is_hidden_value(label: &str, value: &str) -> bool {
     pairs::is_secret(label, value) || is_digest(value) && pairs::is_secret_label(label, value)
 }

@@ -9,7 +9,7 @@ use crate::{
     comments::without_comment_markers,
     encoding::{COLOUR, Decoded, without_colours},
     pairs, private_keys, shapes, siblings, sql,
-    values::{is_doubtful, is_inert, is_mask, is_stand_in},
+    values::{is_doubtful, is_hex_digest, is_inert, is_mask, is_stand_in},
     variables::Reads,
 };
 
@@ -151,8 +151,11 @@ pub(crate) fn first_kind(text: &str, characters: Characters<'_>) -> Option<Kind>
     if text.len() < MIN_TOKEN_BYTES && !characters.has_any(SEPARATORS) {
         return None;
     }
-    let secrets = find_with(text, characters);
-    secrets.iter().find(|one| !is_doubtful(one.name, &text[one.range.clone()])).map(|one| one.kind)
+    let first = find_with(text, characters).into_iter().find(|Secret { kind, range, name }| {
+        let value = &text[range.clone()];
+        !is_doubtful(name, value) && (*kind == Kind::PrivateKey || !is_hex_digest(value))
+    });
+    first.map(|secret| secret.kind)
 }
 
 /// The byte ranges of the secrets and JWTs that approvers need not see, in ascending order and

@@ -78,7 +78,7 @@ pub fn is_inert(character: char) -> bool {
 
 /// Whether the value under a secret's name is so surely a secret that a context must not have it.
 pub(crate) fn is_unmistakable(name: &str, value: &str) -> bool {
-    is_secret_value(name, value) && !is_doubtful(name, value)
+    is_secret_value(name, value) && !is_doubtful(name, value) && !is_hex_digest(value)
 }
 
 /// Whether the value under a secret's name could be that secret.
@@ -130,7 +130,7 @@ fn is_sealed(value: &str) -> bool {
     })
 }
 
-/// Whether a value is a placeholder, a mask or a digest.
+/// Whether a value is a placeholder, a mask, or a digest that says so.
 pub(crate) fn is_stand_in(value: &str) -> bool {
     let value = value.trim();
     let has_prefix = STAND_IN_PREFIXES.iter().any(|prefix| {
@@ -139,7 +139,7 @@ pub(crate) fn is_stand_in(value: &str) -> bool {
     has_prefix
         || is_placeholder(value)
         || is_mask(value)
-        || is_digest(value)
+        || is_crypt_hash(value)
         || STAND_IN_WORDS.contains(&letters(value).as_str())
 }
 
@@ -175,10 +175,19 @@ pub(crate) fn is_mask(value: &str) -> bool {
 }
 
 pub(crate) fn is_digest(value: &str) -> bool {
-    // The format of crypt(3), which bcrypt and Argon2 use.
-    let is_crypt = value.starts_with('$') && value.matches('$').count() >= 3 && value.len() >= 30;
-    is_crypt
-        || DIGEST_LENGTHS.contains(&value.len()) && value.bytes().all(|b| b.is_ascii_hexdigit())
+    is_crypt_hash(value) || is_hex_digest(value)
+}
+
+/// The format of crypt(3), which bcrypt and Argon2 use.
+fn is_crypt_hash(value: &str) -> bool {
+    value.starts_with('$') && value.matches('$').count() >= 3 && value.len() >= 30
+}
+
+/// A key from `openssl rand -hex 32` looks the same, so such a value is hidden and masked like any
+/// secret. It is never refused, because a refusal tells the caller to send a digest.
+pub(crate) fn is_hex_digest(value: &str) -> bool {
+    let value = value.trim();
+    DIGEST_LENGTHS.contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Whether a value is a URL or the path of a file. Base64 can start with a slash too.
