@@ -19,6 +19,7 @@ use crate::{
     shapes,
     text::{Encoding, Kind, Secret, hideable_secrets},
     values::{has_letters_and_digits, is_doubtful, is_random, is_secret_value, is_unmistakable},
+    variables::Purpose,
 };
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
@@ -45,7 +46,7 @@ pub type Argument<'a> = (usize, Secret<'a>);
 /// The parts of the secrets in a word or a document that can be hidden in any language.
 pub fn in_text(text: &str) -> Vec<Secret<'_>> {
     let has_url = text.contains("://");
-    let mut secrets = hideable_secrets(text, Encoding::Plain);
+    let mut secrets = hideable_secrets(Purpose::Command, text, Encoding::Plain);
     // A token in the path of a file is its name.
     secrets.retain(|Secret { kind, range, .. }| {
         let is_in_path = text[..range.start].ends_with('/') || text[range.end..].starts_with('/');

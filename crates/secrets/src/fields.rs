@@ -16,9 +16,9 @@ use crate::{
     pairs,
     readable::{is_readable, is_switch},
     siblings,
-    text::{Encoding, Secret, hideable, hideable_parts, joined},
+    text::{Encoding, Secret, hideable, hideable_as, hideable_parts, joined},
     values::is_digest,
-    variables::Reads,
+    variables::{Purpose, Reads},
 };
 
 /// How the names of fields end that describe a secret, as in `privateKey: {algorithm: "RSA"}`.
@@ -108,9 +108,12 @@ pub fn in_form(form: &str) -> impl Fn(&str) -> Vec<Range<usize>> {
     let contested = LazyCell::new(move || siblings::contested_in_form(form));
     move |field| {
         let at = field.as_ptr().addr() - form.as_ptr().addr();
-        let mut found = hideable(field, Encoding::Percent);
-        if let Some((name, value)) = field.split_once('=')
-            && pairs::is_value_name(name)
+        let Some((name, value)) = field.split_once('=') else {
+            return hideable(field, Encoding::Percent);
+        };
+
+        let mut found = hideable_as(Purpose::of_field(&decoded(name)), field, Encoding::Percent);
+        if pairs::is_value_name(name)
             && (!contested.contains(&at) || pairs::is_generated(&decoded(value)))
         {
             let previous = form[..at].rsplit('&').nth(1);
@@ -123,6 +126,11 @@ pub fn in_form(form: &str) -> impl Fn(&str) -> Vec<Range<usize>> {
         }
         joined(field, found)
     }
+}
+
+/// Like [`hideable`], for a part of a multipart form.
+pub fn in_part(name: &str, text: &str) -> Vec<Range<usize>> {
+    hideable_as(Purpose::of_field(name), text, Encoding::Plain)
 }
 
 /// A string of a JSON text.
@@ -236,17 +244,24 @@ impl<'a> Search<'a> {
     }
 
     fn parts(&self, name: &str, text: &str, secrets: Vec<Secret<'_>>) -> Vec<Range<usize>> {
-        let mut parts = hideable(text, Encoding::Plain);
-        let reads = || self.reads.get_or_init(|| Reads::new(self.root.strings()));
+        let mut parts = hideable_as(Purpose::of_field(name), text, Encoding::Plain);
         for secret in secrets.into_iter().chain(header_secrets(name, text)) {
             // In the argument `TOKEN=a@prod.example`, a host follows.
             let is_setting =
                 text[..secret.range.start].ends_with('=') && !secret.name.starts_with('-');
-            if !secret.variable().is_some_and(|name| reads().contains(name)) {
+            if !secret.variable().is_some_and(|name| self.is_read(name)) {
                 parts.extend(hideable_parts(text, secret.range, if is_setting { "@" } else { "" }));
             }
         }
         joined(text, parts)
+    }
+
+    fn is_read(&self, variable: &str) -> bool {
+        let reads = self.reads.get_or_init(|| {
+            let strings = self.root.strings("").into_iter();
+            Reads::new(strings.map(|(name, text)| (Purpose::of_field(name), text)))
+        });
+        reads.contains(variable)
     }
 }
 
@@ -260,7 +275,7 @@ fn paths_within<'p>(paths: &[&'p [String]], step: impl ToString) -> Vec<&'p [Str
 fn wraps(outer: Secrecy<'_>, name: &str, value: &Json<'_>) -> bool {
     let describes = matches!(outer, Secrecy::Named(_)) && ends_with_any(name, &DESCRIPTIONS);
     // In `password: {run: "rm -rf /"}`, the value may be a command.
-    let may_be_command = value.strings().iter().any(|text| text.contains(' '));
+    let may_be_command = value.strings(name).iter().any(|(_, text)| text.contains(' '));
     matches!(name, "set" | "value") || !describes && !may_be_command
 }
 

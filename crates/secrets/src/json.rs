@@ -159,11 +159,14 @@ impl<'a> Json<'a> {
         if let Self::String(_, text) = self { Some(text) } else { None }
     }
 
-    pub(crate) fn strings(&self) -> Vec<&str> {
+    /// Each string, after the name of its nearest field. `name` is that of this value.
+    pub(crate) fn strings<'s>(&'s self, name: &'s str) -> Vec<(&'s str, &'s str)> {
         match self {
-            Self::String(_, text) => vec![text],
-            Self::List(items) => items.iter().flat_map(Self::strings).collect(),
-            Self::Object(fields) => fields.iter().flat_map(|(_, value)| value.strings()).collect(),
+            Self::String(_, text) => vec![(name, &**text)],
+            Self::List(items) => items.iter().flat_map(|item| item.strings(name)).collect(),
+            Self::Object(fields) => {
+                fields.iter().flat_map(|(name, value)| value.strings(name)).collect()
+            }
             Self::Other => Vec::new(),
         }
     }

@@ -38,7 +38,7 @@ mod variables;
 pub use self::{
     comments::without_comment_markers,
     context::{SecretField, in_context},
-    fields::{FieldRules, Hidden, JsonString, in_form, in_json},
+    fields::{FieldRules, Hidden, JsonString, in_form, in_json, in_part},
     free_text::mask,
     pairs::may_be_secret_label,
     readable::is_switch,

@@ -10,7 +10,7 @@ use crate::{
     encoding::{COLOUR, Decoded, without_colours},
     pairs, private_keys, shapes, siblings, sql,
     values::{is_doubtful, is_hex_digest, is_inert, is_mask, is_stand_in},
-    variables::Reads,
+    variables::{Purpose, Reads},
 };
 
 /// The shortest token with a well-known prefix.
@@ -165,14 +165,23 @@ pub(crate) fn first_kind(text: &str, characters: Characters<'_>) -> Option<Kind>
 /// character that may start something else. SQL comments stay visible, and so does a variable that
 /// the text reads.
 pub fn hideable(text: &str, encoding: Encoding) -> Vec<Range<usize>> {
+    hideable_as(Purpose::Unknown, text, encoding)
+}
+
+/// Like [`hideable`], for a text that may be known as a command.
+pub(crate) fn hideable_as(purpose: Purpose, text: &str, encoding: Encoding) -> Vec<Range<usize>> {
     search(text, encoding, |text, encoding| {
-        hideable_secrets(text, encoding).into_iter().map(|secret| secret.range).collect()
+        hideable_secrets(purpose, text, encoding).into_iter().map(|secret| secret.range).collect()
     })
 }
 
-/// Like [`hideable`], in one reading of the text. The secrets can overlap.
-pub(crate) fn hideable_secrets(text: &str, encoding: Encoding) -> Vec<Secret<'_>> {
-    let reads = LazyCell::new(|| Reads::new([text]));
+/// Like [`hideable_as`], in one reading of the text. The secrets can overlap.
+pub(crate) fn hideable_secrets(
+    purpose: Purpose,
+    text: &str,
+    encoding: Encoding,
+) -> Vec<Secret<'_>> {
+    let reads = LazyCell::new(|| Reads::new([(purpose, text)]));
     let has_url = LazyCell::new(|| text.contains("://"));
     let plain = without_colours(text);
     let contested = LazyCell::new(|| siblings::contested_in_text(&plain));

@@ -3,24 +3,33 @@
 
 use std::collections::BTreeSet;
 
-/// Ways to read a variable without writing `$NAME`.
-const INDIRECT_READS: [&str; 11] = [
-    "${!",
-    "\\$$",
-    "${$",
-    "'$'",
-    "printenv",
-    "declare -n",
-    "local -n",
-    "os.environ",
-    "getenv",
-    "process.env",
-    "ENV[",
-];
+use crate::commands::is_command_name;
 
-/// Whether a script may read variables whose names it does not expand.
-pub fn reads_variables_indirectly(script: &str) -> bool {
-    INDIRECT_READS.iter().any(|way| script.contains(way))
+/// A shell's ways to read a variable without writing `$NAME`.
+const SHELL_READS: [&str; 7] = ["${!", "\\$$", "${$", "'$'", "printenv", "declare -n", "local -n"];
+
+/// How programs in other languages read a variable. These count only in a command, because many
+/// source files have one, and would otherwise keep all their secrets visible.
+const PROGRAM_READS: [&str; 4] = ["os.environ", "getenv", "process.env", "ENV["];
+
+/// What is known about the use of a text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It is a command or a part of one, so it runs.
+    Command,
+    /// It could be a script, but also a file's content or prose.
+    Unknown,
+}
+
+impl Purpose {
+    pub(crate) fn of_field(name: &str) -> Self {
+        if is_command_name(name) { Self::Command } else { Self::Unknown }
+    }
+}
+
+/// Whether a command may read variables whose names it does not expand.
+pub fn reads_variables_indirectly(command: &str) -> bool {
+    SHELL_READS.iter().chain(&PROGRAM_READS).any(|way| command.contains(way))
 }
 
 #[derive(Default)]
@@ -30,11 +39,14 @@ pub(crate) struct Reads<'a> {
 }
 
 impl<'a> Reads<'a> {
-    pub(crate) fn new(scripts: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn new(texts: impl IntoIterator<Item = (Purpose, &'a str)>) -> Self {
         let mut reads = Self::default();
-        for script in scripts {
-            reads.is_indirect |= reads_variables_indirectly(script);
-            reads.names.extend(script.split('$').skip(1).map(expanded_name));
+        for (purpose, text) in texts {
+            reads.is_indirect |= match purpose {
+                Purpose::Command => reads_variables_indirectly(text),
+                Purpose::Unknown => SHELL_READS.iter().any(|way| text.contains(way)),
+            };
+            reads.names.extend(text.split('$').skip(1).map(expanded_name));
         }
         reads
     }

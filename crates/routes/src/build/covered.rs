@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use approval_api::json;
 use approval_secrets::{
-    Encoding, FieldRules, Hidden, JsonString, hideable, in_form, in_json, is_switch,
+    Encoding, FieldRules, Hidden, JsonString, hideable, in_form, in_json, in_part, is_switch,
     names::{Place, is_secret},
     replace,
 };
@@ -242,7 +242,7 @@ impl Covered<'_> {
             let hidden = match str::from_utf8(part.value) {
                 _ if has_fields && is_secret => Some(self.hide(part.value)?),
                 Ok(text) if !is_exempt_field(&self.secrets, &part.name) => {
-                    Some(self.hide_within(text, Encoding::Plain)?)
+                    Some(self.hide_parts(text, in_part(&part.name, text))?)
                 }
                 Ok(_) | Err(_) => None,
             };
