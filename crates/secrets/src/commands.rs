@@ -28,6 +28,8 @@ const MIN_QUERY_SECRET_BYTES: usize = 16;
 /// The fields of JSON that hold a command, or its arguments.
 const COMMAND_FIELDS: [&str; 5] = ["args", "argv", "cmd", "command", "entrypoint"];
 
+const SHELLS: [&str; 5] = ["ash", "bash", "dash", "sh", "zsh"];
+
 /// In these programs, the rest of a word that starts with `-p` is the password.
 const MYSQL_CLIENTS: [&str; 6] =
     ["mysql", "mysqladmin", "mysqldump", "mariadb", "mariadb-admin", "mariadb-dump"];
@@ -327,6 +329,12 @@ fn is_complete_argument(word: &str) -> bool {
 
 pub(crate) fn is_command_name(field: &str) -> bool {
     is_any(field, &COMMAND_FIELDS)
+}
+
+/// Whether the next word of a command is a shell line, as it is after `sh -c` or `bash -lc`.
+pub(crate) fn expects_line(words: &[&str]) -> bool {
+    let [.., program, option] = *words else { return false };
+    option.starts_with('-') && option.ends_with('c') && SHELLS.contains(&without_directory(program))
 }
 
 /// The secrets in the list of a JSON field, in ascending order. If the field is not known to hold a

@@ -12,6 +12,7 @@ use crate::{
     authorization, commands,
     encoding::decoded,
     json::{Field, Json},
+    lines::{self, ParseLine},
     names::{Place, ends_with_any, is_secret, letters},
     pairs,
     readable::{is_readable, is_switch},
@@ -104,7 +105,7 @@ impl FieldRules<'_> {
 /// Like [`hideable`], for a form or a query. The result takes a `name=value` field, which must be a
 /// slice of `form`, and returns ranges of that field. Its neighbours can give a secret away, as in
 /// `key=DB_PASSWORD&value=hunter2`.
-pub fn in_form(form: &str) -> impl Fn(&str) -> Vec<Range<usize>> {
+pub fn in_form(form: &str, parse_line: &ParseLine) -> impl Fn(&str) -> Vec<Range<usize>> {
     let contested = LazyCell::new(move || siblings::contested_in_form(form));
     move |field| {
         let at = field.as_ptr().addr() - form.as_ptr().addr();
@@ -112,7 +113,15 @@ pub fn in_form(form: &str) -> impl Fn(&str) -> Vec<Range<usize>> {
             return hideable(field, Encoding::Percent);
         };
 
-        let mut found = hideable_as(Purpose::of_field(&decoded(name)), field, Encoding::Percent);
+        let purpose = Purpose::of_field(&decoded(name));
+        let mut found = hideable_as(purpose, field, Encoding::Percent);
+        if purpose == Purpose::Command {
+            let start = name.len() + 1;
+            let secrets = lines::hideable(value, Encoding::Percent, parse_line, |_| false);
+            found
+                .extend(secrets.into_iter().map(|secret| start + secret.start..start + secret.end));
+        }
+
         if pairs::is_value_name(name)
             && (!contested.contains(&at) || pairs::is_generated(&decoded(value)))
         {
@@ -129,8 +138,13 @@ pub fn in_form(form: &str) -> impl Fn(&str) -> Vec<Range<usize>> {
 }
 
 /// Like [`hideable`], for a part of a multipart form.
-pub fn in_part(name: &str, text: &str) -> Vec<Range<usize>> {
-    hideable_as(Purpose::of_field(name), text, Encoding::Plain)
+pub fn in_part(name: &str, text: &str, parse_line: &ParseLine) -> Vec<Range<usize>> {
+    let purpose = Purpose::of_field(name);
+    let mut found = hideable_as(purpose, text, Encoding::Plain);
+    if purpose == Purpose::Command {
+        found.extend(lines::hideable(text, Encoding::Plain, parse_line, |_| false));
+    }
+    joined(text, found)
 }
 
 /// A string of a JSON text.
@@ -148,16 +162,25 @@ pub enum Hidden {
 
 /// All strings of a JSON text that are neither exempt nor the names of fields, in ascending order.
 /// `json` must be valid, and its depth must have been limited.
-pub fn in_json(json: &str, rules: &FieldRules<'_>) -> Vec<JsonString> {
+pub fn in_json(json: &str, rules: &FieldRules<'_>, parse_line: &ParseLine) -> Vec<JsonString> {
     let root = &Json::parse(json);
     let exempt: Vec<&[String]> = rules.exempt.iter().map(Vec::as_slice).collect();
-    let mut search = Search { rules, root, reads: OnceCell::new(), found: Vec::new() };
-    search.visit(root, "", &exempt, None, Vec::new());
+    let mut search = Search { rules, parse_line, root, reads: OnceCell::new(), found: Vec::new() };
+    search.visit(root, "", &exempt, None, Clues::default());
     search.found
+}
+
+/// What only the neighbours of a string say about it.
+#[derive(Default)]
+struct Clues<'a> {
+    secrets: Vec<Secret<'a>>,
+    /// Whether it is a shell line, and not just one word of a command.
+    is_line: bool,
 }
 
 struct Search<'a> {
     rules: &'a FieldRules<'a>,
+    parse_line: &'a ParseLine,
     root: &'a Json<'a>,
     /// A container's command can read the variable that another field sets.
     reads: OnceCell<Reads<'a>>,
@@ -165,15 +188,14 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// `name` is that of the nearest field. The `exempt` paths start at this value. `secrets` are
-    /// those that only the neighbours of a string give away.
+    /// `name` is that of the nearest field. The `exempt` paths start at this value.
     fn visit(
         &mut self,
         value: &'a Json<'a>,
         name: &'a str,
         exempt: &[&[String]],
         secrecy: Option<Secrecy<'a>>,
-        secrets: Vec<Secret<'a>>,
+        clues: Clues<'a>,
     ) {
         if exempt.iter().any(|path| path.is_empty()) {
             return;
@@ -189,15 +211,19 @@ impl<'a> Search<'a> {
                 let mut arguments = commands::in_list(name, &words).into_iter().peekable();
                 for (index, item) in items.iter().enumerate() {
                     let own = std::iter::from_fn(|| arguments.next_if(|(at, _)| *at == index));
-                    let secrets = own.map(|(_, secret)| secret).collect();
-                    self.visit(item, name, &paths_within(exempt, index), secrecy, secrets);
+                    let clues = Clues {
+                        secrets: own.map(|(_, secret)| secret).collect(),
+                        is_line: commands::is_command_name(name)
+                            && commands::expects_line(&words[..index]),
+                    };
+                    self.visit(item, name, &paths_within(exempt, index), secrecy, clues);
                 }
             }
             Json::String(range, text) => {
                 let hidden = if secrecy.is_some_and(|secrecy| secrecy.hides(text)) {
                     Hidden::Whole
                 } else {
-                    Hidden::Parts(self.parts(name, text, secrets))
+                    Hidden::Parts(self.parts(name, text, clues))
                 };
                 self.found.push(JsonString { range: range.clone(), hidden });
             }
@@ -233,19 +259,19 @@ impl<'a> Search<'a> {
             }
 
             let exempt = paths_within(exempt, name);
-            self.visit(
-                value,
-                if name.contains('\0') { "" } else { name },
-                &exempt,
-                secrecy,
-                secrets,
-            );
+            let clues = Clues { secrets, is_line: commands::is_command_name(name) };
+            self.visit(value, if name.contains('\0') { "" } else { name }, &exempt, secrecy, clues);
         }
     }
 
-    fn parts(&self, name: &str, text: &str, secrets: Vec<Secret<'_>>) -> Vec<Range<usize>> {
+    fn parts(&self, name: &str, text: &str, clues: Clues<'_>) -> Vec<Range<usize>> {
         let mut parts = hideable_as(Purpose::of_field(name), text, Encoding::Plain);
-        for secret in secrets.into_iter().chain(header_secrets(name, text)) {
+        if clues.is_line {
+            let is_read = |variable: &str| self.is_read(variable);
+            parts.extend(lines::hideable(text, Encoding::Plain, self.parse_line, is_read));
+        }
+
+        for secret in clues.secrets.into_iter().chain(header_secrets(name, text)) {
             // In the argument `TOKEN=a@prod.example`, a host follows.
             let is_setting =
                 text[..secret.range.start].ends_with('=') && !secret.name.starts_with('-');

@@ -3,7 +3,7 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::json;
 
 use super::*;
-use crate::tests::TOKEN;
+use crate::tests::{TOKEN, no_parser};
 
 /// Parts of secrets, and characters that end one or could run.
 const PIECES: &[&str] = &[
@@ -182,7 +182,7 @@ fn added_label_conceals_no_value() {
 
         let mut hidden = hideable(&text, Encoding::Plain);
         if gap == "&" {
-            hidden.extend(text.split('&').flat_map(in_form(&text)));
+            hidden.extend(text.split('&').flat_map(in_form(&text, &no_parser)));
         }
 
         prop_assert!(hidden.is_empty() || !text.contains("COMMAND"), "{text}");
@@ -256,7 +256,7 @@ fn password_of_a_client_is_found_whatever_follows_it() {
         for context in [&list, &script] {
             prop_assert!(!in_context(context, |_| false, &[]).is_empty(), "{context}");
         }
-        let hidden = &in_json(&list, &FieldRules::default())[2].hidden;
+        let hidden = &in_json(&list, &FieldRules::default(), &no_parser)[2].hidden;
         let password = "sam:".len()..start[2].len();
         prop_assert!(matches!(hidden, Hidden::Parts(parts) if *parts == [password]), "{list}");
         Ok("found")

@@ -22,6 +22,7 @@ mod free_text;
 #[cfg(test)]
 mod fuzz_tests;
 mod json;
+mod lines;
 pub mod names;
 mod pairs;
 mod private_keys;
@@ -40,6 +41,7 @@ pub use self::{
     context::{SecretField, in_context},
     fields::{FieldRules, Hidden, JsonString, in_form, in_json, in_part},
     free_text::mask,
+    lines::{LineSecret, ParseLine},
     pairs::may_be_secret_label,
     readable::is_switch,
     text::{Encoding, Kind, Secret, hideable, replace},

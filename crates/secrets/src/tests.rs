@@ -22,6 +22,11 @@ fn hidden(text: &str, encoding: Encoding) -> String {
     shown
 }
 
+/// The table in `approval-policy` tests the real parser, which depends on this crate.
+pub(crate) fn no_parser(_: &str) -> Vec<LineSecret> {
+    Vec::new()
+}
+
 fn refused(context: &Value) -> Vec<String> {
     in_context(&context.to_string(), |_| false, &[]).into_iter().map(|field| field.path).collect()
 }
@@ -339,7 +344,7 @@ fn long_name_of_a_long_list_gives_its_secrets_away_in_linear_time() {
     items.push(json!({ "id": 1, "value": "hunter2" }));
     let context = json!({ name: items });
 
-    let strings = in_json(&context.to_string(), &FieldRules::default());
+    let strings = in_json(&context.to_string(), &FieldRules::default(), &no_parser);
 
     assert!(matches!(strings[1].hidden, Hidden::Whole));
     assert!(matches!(&strings[40_000].hidden, Hidden::Parts(parts) if parts.len() == 1));
@@ -357,6 +362,7 @@ fn host_or_program_after_a_secret_name_stays_visible() {
     assert_eq!(hidden(program, Encoding::Plain), program);
     assert_eq!(hidden("a:password=abc123@evil/", Encoding::Plain), "a:password=█@evil/");
 
-    let strings = in_json(r#"{"command":["ssh","TOKEN=a@prod"]}"#, &FieldRules::default());
+    let strings =
+        in_json(r#"{"command":["ssh","TOKEN=a@prod"]}"#, &FieldRules::default(), &no_parser);
     assert!(matches!(&strings[1].hidden, Hidden::Parts(parts) if parts[0].end == "TOKEN=a".len()));
 }

@@ -55,7 +55,7 @@ pub enum Encoding {
 impl Encoding {
     /// An escape or a `+` can stand for an operator or a space, so only the decoded reading may
     /// hide one.
-    fn stops(self) -> &'static str {
+    pub(crate) fn stops(self) -> &'static str {
         match self {
             Self::Plain => "",
             Self::Percent => "%+",

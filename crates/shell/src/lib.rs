@@ -1,8 +1,8 @@
 //! Finds the dangerous commands in a line of bash, and masks its secrets.
 //!
 //! The hook uses this crate to select what it holds, and the server to show approvers the
-//! dangerous part. It prevents mistakes and is no security boundary: a line that matches no rule
-//! can still do anything.
+//! dangerous part and to hide secrets in commands. It prevents mistakes and is no security
+//! boundary: a line that matches no rule can still do anything.
 //!
 //! `syntax` turns a line into simple commands, `walk` follows them into wrappers, substitutions
 //! and pipes, and `rules` matches each against `rules.toml`. Input may be hostile, so its size,
@@ -17,7 +17,9 @@ mod walk;
 
 use std::{fmt, ops::Range};
 
-pub use mask::{Masked, escape_placeholders, mask, mask_arguments, shorten_placeholders};
+pub use mask::{
+    Masked, escape_placeholders, line_parser, mask, mask_arguments, shorten_placeholders,
+};
 pub use rules::{InvalidRules, Rule, RuleSet, rule, rules};
 
 /// The longest line that is parsed.

@@ -1,11 +1,11 @@
 //! Replaces secrets with placeholders.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{cell::Cell, collections::BTreeSet, ops::Range};
 
-use approval_secrets::{FieldRules, Hidden, JsonString, commands, in_json};
+use approval_secrets::{FieldRules, Hidden, JsonString, LineSecret, ParseLine, commands, in_json};
 use serde_json::{Map, Value};
 
-use crate::{Analysis, RuleSet, analyze, walk};
+use crate::{Analysis, RuleSet, syntax::Text, walk};
 
 const PREFIX: &str = "masked-secret-";
 /// Replaces [`PREFIX`] in the original text. No hash starts with `l`, so two different lines never
@@ -15,6 +15,9 @@ const ESCAPED_PREFIX: &str = "masked-secret-literal-";
 const HASH_BYTES: usize = 16;
 /// A shorter secret is masked in the description only as a whole word.
 const MIN_EMBEDDED_BYTES: usize = 8;
+/// The work for all lines of one [`line_parser`]. It suffices for parsing the most complex line
+/// twice, each time with and without its secrets.
+const PARSER_BUDGET: usize = 4 * walk::BUDGET;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Masked {
@@ -39,12 +42,10 @@ pub fn mask(
     let mut masked_line = escape_placeholders(line);
     if let Ok((analysis, secrets)) = walk::line(line, RuleSet::built_in(), None) {
         let mut seen = BTreeSet::new();
-        for value in secrets.maskable() {
-            // The quotes between the pieces stay, so the quoting stays balanced.
+        let unlimited = Cell::new(usize::MAX);
+        for (_, value) in secrets.maskable(&unlimited) {
             let placeholder = placeholder(keyed_hash(line[value.span()].as_bytes()));
-            let replacements =
-                [placeholder.clone()].into_iter().chain(std::iter::repeat(String::new()));
-            in_line.extend(value.pieces().into_iter().zip(replacements));
+            in_line.extend(replacements(&value, placeholder.clone()));
             for form in [value.as_str(), &line[value.span()]] {
                 if seen.insert(form.to_owned()) {
                     in_description
@@ -55,8 +56,7 @@ pub fn mask(
 
         if !in_line.is_empty() {
             let masked = replace(line, in_line);
-            // A last defence: the approver must see the same commands and matches.
-            if analyze(&masked).is_ok_and(|after| is_same(&analysis, &after)) {
+            if has_same_commands(&analysis, &masked, &unlimited) {
                 masked_line = masked;
             }
         }
@@ -67,6 +67,44 @@ pub fn mask(
         in_description.push((range, placeholder(hash)));
     }
     Masked { line: masked_line, description: replace(description, in_description) }
+}
+
+/// A function that finds what [`mask`] would replace in a line, for the fields of a request.
+///
+/// A sender chooses the number of lines, so all calls share one budget. Once that is used up, the
+/// function finds nothing.
+pub fn line_parser() -> Box<ParseLine> {
+    let budget = Cell::new(PARSER_BUDGET);
+    Box::new(move |line: &str| line_secrets(line, &budget))
+}
+
+fn line_secrets(line: &str, budget: &Cell<usize>) -> Vec<LineSecret> {
+    let Ok((analysis, secrets)) = walk::line_within(line, RuleSet::built_in(), None, budget) else {
+        return Vec::new();
+    };
+
+    let mut found = Vec::new();
+    let mut in_line = Vec::new();
+    for (variable, value) in secrets.maskable(budget) {
+        let variable = variable.map(str::to_owned);
+        // A quote follows the first piece, and hiding would end there anyway.
+        found.extend(value.pieces().into_iter().next().map(|range| LineSecret { range, variable }));
+        in_line.extend(replacements(&value, placeholder([0; 32])));
+    }
+
+    if !found.is_empty() && has_same_commands(&analysis, &replace(line, in_line), budget) {
+        found
+    } else {
+        Vec::new()
+    }
+}
+
+/// The quotes between the pieces of a value stay, so the quoting stays balanced.
+fn replacements(value: &Text, placeholder: String) -> impl Iterator<Item = (Range<usize>, String)> {
+    value
+        .pieces()
+        .into_iter()
+        .zip([placeholder].into_iter().chain(std::iter::repeat(String::new())))
 }
 
 /// A description never runs, so each of its words is masked like an argument.
@@ -88,7 +126,7 @@ pub fn mask_arguments(
     keyed_hash: &mut impl FnMut(&[u8]) -> [u8; 32],
 ) {
     let json = Value::Object(arguments.clone()).to_string();
-    let mut found = in_json(&json, &FieldRules::default()).into_iter();
+    let mut found = in_json(&json, &FieldRules::default(), &*line_parser()).into_iter();
 
     // The strings come in the order in which they were serialised.
     let mut values: Vec<&mut Value> = arguments.values_mut().rev().collect();
@@ -136,7 +174,11 @@ pub fn shorten_placeholders(text: &str) -> String {
     short
 }
 
-fn is_same(before: &Analysis, after: &Analysis) -> bool {
+/// A last defence: the approver must see the same commands and matches in the `masked` line.
+fn has_same_commands(before: &Analysis, masked: &str, budget: &Cell<usize>) -> bool {
+    let Ok((after, _)) = walk::line_within(masked, RuleSet::built_in(), None, budget) else {
+        return false;
+    };
     let rules_before = before.matches.iter().map(|found| &found.rule.id);
     let rules_after = after.matches.iter().map(|found| &found.rule.id);
     before.commands.len() == after.commands.len() && rules_before.eq(rules_after)

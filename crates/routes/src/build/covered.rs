@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use approval_api::json;
 use approval_secrets::{
-    Encoding, FieldRules, Hidden, JsonString, hideable, in_form, in_json, in_part, is_switch,
+    Encoding, FieldRules, Hidden, JsonString, ParseLine, hideable, in_form, in_json, in_part,
+    is_switch,
     names::{Place, is_secret},
     replace,
 };
@@ -74,6 +75,8 @@ pub(crate) struct Covered<'a> {
     pub(crate) hidden: Vec<Vec<String>>,
     /// The values that are hidden because of their names.
     pub(crate) secrets: FieldRules<'a>,
+    /// Finds the secrets in a field that holds a shell line.
+    pub(crate) parse_line: Box<ParseLine>,
     /// The HMAC key for hidden values.
     pub(crate) key: Option<&'a hmac::Key>,
 }
@@ -179,7 +182,7 @@ impl Covered<'_> {
 
     /// A query. Credentials are hidden even if the route does not name them.
     pub(crate) fn query(&self, text: &str) -> Result<String, String> {
-        let secrets_in = in_form(text);
+        let secrets_in = in_form(text, &*self.parse_line);
         self.fields(text, |pair| {
             let field = credentials::credential_name(pair);
             match field.map(|field| format!("the query field {field}")) {
@@ -201,7 +204,7 @@ impl Covered<'_> {
         // `WHERE password=` would conceal the rest of the statement. A real form encodes its
         // spaces.
         let is_encoded = !text.trim_end().contains(char::is_whitespace);
-        let secrets_in = in_form(text);
+        let secrets_in = in_form(text, &*self.parse_line);
         self.fields(text, |pair| {
             if self.is_read(pair) {
                 Ok(pair.to_owned())
@@ -242,7 +245,7 @@ impl Covered<'_> {
             let hidden = match str::from_utf8(part.value) {
                 _ if has_fields && is_secret => Some(self.hide(part.value)?),
                 Ok(text) if !is_exempt_field(&self.secrets, &part.name) => {
-                    Some(self.hide_parts(text, in_part(&part.name, text))?)
+                    Some(self.hide_parts(text, in_part(&part.name, text, &*self.parse_line))?)
                 }
                 Ok(_) | Err(_) => None,
             };
@@ -260,7 +263,7 @@ impl Covered<'_> {
 
         let mut shown = String::new();
         let mut position = 0;
-        for JsonString { range, hidden } in in_json(text, &self.secrets) {
+        for JsonString { range, hidden } in in_json(text, &self.secrets, &*self.parse_line) {
             let written = &text[range.clone()];
             let hidden = match hidden {
                 Hidden::Whole => Some(self.hide(written)?),
@@ -401,6 +404,8 @@ fn check_one_field(pair: &str, place: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use approval_shell::line_parser;
+
     use super::*;
 
     fn covered(ignored: &[&str], hidden: &[&str], key: &hmac::Key) -> (String, String) {
@@ -411,6 +416,7 @@ mod tests {
             ignored: names(ignored),
             hidden: names(hidden),
             secrets: FieldRules::default(),
+            parse_line: line_parser(),
             key: Some(key),
         };
         let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
@@ -452,6 +458,7 @@ mod tests {
             ignored: Vec::new(),
             hidden: Vec::new(),
             secrets: FieldRules::default(),
+            parse_line: line_parser(),
             key: None,
         };
         assert!(without_key.headers(&[("x-shop-token", "t")], None).is_err());
@@ -465,6 +472,7 @@ mod tests {
             ignored,
             hidden: Vec::new(),
             secrets: FieldRules::default(),
+            parse_line: line_parser(),
             key: Some(&key),
         };
 

@@ -10,6 +10,7 @@ use approval_api::{
 };
 use approval_core::approval::case_fold::fold;
 use approval_secrets::{Encoding, FieldRules, mask, may_be_secret_label};
+use approval_shell::line_parser;
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
@@ -360,6 +361,7 @@ impl GateRule {
         let exempt = paths_in(location, self.read_sources().chain(&self.redact));
         Covered {
             secrets: FieldRules { names: &self.secret_fields, exempt, has_prefixes: false },
+            parse_line: line_parser(),
             ignored: paths_in(location, self.ignore.iter().chain(&self.reason)),
             hidden: paths_in(location, self.redact.iter()),
             key,
@@ -370,7 +372,7 @@ impl GateRule {
     /// secrets.
     pub(crate) fn covered_by_name<'a>(&'a self, key: Option<&'a hmac::Key>) -> Covered<'a> {
         let secrets = FieldRules { names: &self.secret_fields, ..FieldRules::default() };
-        Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }
+        Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, parse_line: line_parser(), key }
     }
 
     /// The request line, and the requester's reason. Both are masked before they are shortened,

@@ -10,6 +10,7 @@ mod search;
 mod wrappers;
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     ops::Range,
     rc::Rc,
@@ -33,7 +34,7 @@ use crate::{
 
 /// Bounds the work for one line, in bytes visited. Wrappers and variables make the walk visit some
 /// text several times.
-const BUDGET: usize = 16 * MAX_LINE_BYTES;
+pub(crate) const BUDGET: usize = 16 * MAX_LINE_BYTES;
 /// A short line gets only this much, and the cost of a command for each of its bytes.
 const MIN_BUDGET: usize = 32 * 1024;
 /// What comparing a command with all patterns costs, in the unit of [`BUDGET`].
@@ -121,16 +122,27 @@ pub(crate) fn line<'r>(
     rules: &'r RuleSet,
     location: Option<Location<'_>>,
 ) -> Result<(Analysis<'r>, Secrets), ParseError> {
+    line_within(line, rules, location, &Cell::new(BUDGET))
+}
+
+/// Like [`line()`], but also takes its work from a budget that several walks share.
+pub(crate) fn line_within<'r>(
+    line: &str,
+    rules: &'r RuleSet,
+    location: Option<Location<'_>>,
+    shared_budget: &Cell<usize>,
+) -> Result<(Analysis<'r>, Secrets), ParseError> {
     if line.len() > MAX_LINE_BYTES {
         return Err(TooLong);
     }
 
+    let budget = BUDGET.min(MIN_BUDGET + COMMAND_COST * line.len()).min(shared_budget.get());
     let mut walker = Walker {
         line,
         rules,
         roots: Roots::new(location.unwrap_or_default()),
         is_hook: location.is_some(),
-        budget: BUDGET.min(MIN_BUDGET + COMMAND_COST * line.len()),
+        budget,
         analysis: Analysis { commands: Vec::new(), matches: Vec::new(), changes_directory: false },
         secrets: Secrets::default(),
         deletions: Deletions::default(),
@@ -142,7 +154,9 @@ pub(crate) fn line<'r>(
         files: BTreeMap::new(),
     };
     walker.directories.current.insert(Some(walker.roots.start.clone()));
-    walker.script(&Text::line(line), &Context::default())?;
+    let walked = walker.script(&Text::line(line), &Context::default());
+    shared_budget.update(|left| left - (budget - walker.budget));
+    walked?;
 
     let Walker { mut analysis, secrets, .. } = walker;
     analysis.matches.sort_by_key(|found| {
