@@ -74,6 +74,13 @@ fn shown(field: &str, sent: Sent<'_>) -> String {
     without_hidden_values(request[field].as_str().expect(field))
 }
 
+/// A multipart form with one field.
+fn part(name: &str, value: &str) -> String {
+    format!(
+        "--XYZ\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n--XYZ--\r\n"
+    )
+}
+
 #[test]
 fn secret_strings_in_json_are_hidden_at_any_depth() {
     for (body, expected) in [
@@ -105,8 +112,7 @@ fn secret_within_a_value_is_hidden_in_every_part_of_a_request() {
     );
     let form = "a=postgres%3A%2F%2Fsam%3Ahunter2%40db&b=1";
     let target = format!("PUT /data?{form}");
-    let part =
-        format!("--XYZ\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n{url}\r\n--XYZ--\r\n");
+    let part = part("a", url);
 
     let expected = r#"{"a":["postgres://sam: @db"],"b":"  (a token)"}"#;
     assert_eq!(shown("body", ("PUT /data", &[JSON], &json)), expected);
@@ -252,6 +258,33 @@ fn value_beside_a_secret_name_is_hidden_in_forms_and_queries() {
 
         assert_eq!(shown("body", ("POST /data", &[FORM], &sent)), expected);
         assert_eq!(shown("query", (&format!("PUT /data?{sent}"), &[], "")), expected);
+    }
+}
+
+#[test]
+fn command_in_a_form_or_a_query_loses_only_its_password() {
+    for form in ["a=1&command=curl+-u+admin%3A█+x", "cmd=mysql%20-p█%3Breboot&a=1"] {
+        let sent = form.replace('█', "hunter2");
+        let expected = form.replace('█', " ");
+
+        assert_eq!(shown("body", ("POST /data", &[FORM], &sent)), expected);
+        assert_eq!(shown("query", (&format!("PUT /data?{sent}"), &[], "")), expected);
+    }
+
+    let part = part("command", "mysql -phunter2 shop");
+    assert!(shown("body", ("PUT /data", &[MULTIPART], &part)).ends_with("mysql -p  shop"));
+}
+
+#[test]
+fn program_that_reads_the_environment_counts_only_in_the_command_of_a_form() {
+    let line = "DB_PASSWORD=reboot php -r 'system(getenv(name))'";
+    for (name, is_visible) in [("command", true), ("content", false)] {
+        let form = format!("{name}={}", line.replace(' ', "+"));
+        let part = part(name, line);
+
+        for sent in [("POST /data", &[FORM][..], &*form), ("PUT /data", &[MULTIPART], &*part)] {
+            assert_eq!(shown("body", sent).contains("reboot"), is_visible, "{sent:?}");
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use approval_api::{
     digest::Context,
     names::{Action, Text},
 };
-use approval_routes::{HttpRequest, Settings, Treatment, without_hidden_values};
+use approval_routes::{GatedRequest, HttpRequest, Settings, Treatment, without_hidden_values};
 use approval_secrets::mask;
 use approval_shell::{mask_arguments, shorten_placeholders};
 use aws_lc_rs::hmac;
@@ -25,6 +25,8 @@ fields = { api_key = "string", sql = "string", argv = "list" }
 [actions.exempt]
 stored_as_sent = ["argv", "env.value", "data.tls.key"]
 
+[actions.use_tool]
+
 [[backends.shop.routes]]
 request = "POST /x"
 action = "op"
@@ -33,6 +35,9 @@ workspace_id = "shop"
 
 const PASSWORD: &str = "Invented4Tests7Only";
 const TOKEN: &str = concat!("ghp", "_0123456789abcdefghijABCDEFGHIJ012345");
+const ENCODED_KEY: &str = "kludmVudGVkNFRlc3RzN09ubHkw";
+/// Like the output of `openssl rand -hex 32`, and like a digest.
+const HEX_KEY: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f00112233445566778899aabbccddeeff0";
 
 /// Texts with a secret. Each is also tried as a field, as an argument and in a here-document.
 const TEXTS: &[(&str, &str)] = &[
@@ -57,10 +62,7 @@ const TEXTS: &[(&str, &str)] = &[
     (r#"{"Authorization":"█"}"#, PASSWORD),
     ("@@ -1 +1,2 @@\n DEBUG=0\n+DB_PASSWORD=█\n", "letmein"),
     ("-█", TOKEN),
-    (
-        "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tC█Ci0tLS0tRU5EIFBSSVZBVEUgS0VZLS0tLS0K",
-        "kludmVudGVkNFRlc3RzN09ubHkw",
-    ),
+    ("LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tC█Ci0tLS0tRU5EIFBSSVZBVEUgS0VZLS0tLS0K", ENCODED_KEY),
     ("[db]password=█", PASSWORD),
     ("//registry.example/:_authToken=█", PASSWORD),
     ("\x1b[32m█\x1b[0m", TOKEN),
@@ -70,6 +72,8 @@ const TEXTS: &[(&str, &str)] = &[
     ("password: █", "Summer.2026"),
     (r#"{"user":"app","password":"█"}"#, "InventedForTests"),
     (r#"{\"password\":\"█\"}"#, "letmein"),
+    ("DEBUG=0\nSECRET_KEY=█\n", PASSWORD),
+    ("Authorization: Bearer █", PASSWORD),
 ];
 
 /// Fields whose secret only their neighbours give away.
@@ -134,23 +138,61 @@ const DOUBTFUL: &[(&str, &str)] = &[
     (r#"{"delete_api_key":"█"}"#, "0193b6f2-7c1e-7d40"),
 ];
 
+/// Texts with a checksum, which no entrance refuses, hides or masks.
+const CHECKSUMS: &[&str] = &[
+    "█",
+    "█  passwords.txt",
+    "sha256=█",
+    "DB_PASSWORD_SHA256=█",
+    "DB_PASSWORD=sha256:█",
+    "checksum/db-password: █",
+    "image: registry.example:5000/shop@sha256:█",
+    "docker://alpine:3.19@sha256:█",
+    r#"{"name":"DB_PASSWORD","value_digest":"█"}"#,
+];
+
+/// How programs other than a shell read a variable.
+const PROGRAM_READS: [&str; 4] =
+    ["os.environ[name]", "process.env[name]", "getenv(name)", "ENV[name]"];
+
 /// The violations of a direct call.
 fn refusals(action: &str, context: &Value) -> Vec<Violation> {
     let context = Context::new(context.as_object().unwrap().clone()).unwrap();
     let operation =
         Operation { action: Action::parse(action).unwrap(), context, ..Operation::example() };
-    match policy(POLICY).requirement(&operation, None, &Text::empty(), None).unwrap() {
+    violations(&policy(POLICY), &operation)
+}
+
+/// The violations of a request whose route reads each field of the body into the context.
+fn route_refusals(action: &str, body: &Value) -> Vec<Violation> {
+    let names = body.as_object().unwrap().keys();
+    let sources: Vec<String> = names.map(|name| format!("{name} = 'body:/{name}'")).collect();
+    let route = format!("action = '{action}'\ncontext = {{ {} }}", sources.join(", "));
+    let policy = policy(&POLICY.replace("action = \"op\"", &route));
+
+    violations(&policy, &gated(&policy, body).operation(Operation::example().requested_by, None))
+}
+
+fn violations(policy: &crate::Policy, operation: &Operation) -> Vec<Violation> {
+    match policy.requirement(operation, None, &Text::empty(), None).unwrap() {
         Requirement::Gated(terms) => terms.secret_fields,
         other => panic!("{other:?}"),
     }
 }
 
-fn refused(action: &str, context: &Value) -> Vec<String> {
-    refusals(action, context).into_iter().map(|violation| violation.field).collect()
+fn fields(violations: Vec<Violation>) -> Vec<String> {
+    violations.into_iter().map(|violation| violation.field).collect()
 }
 
-/// What approvers see of a body, with a space for each hidden value.
-fn proxied(body: &Value) -> Value {
+/// The refused fields, which must be the same in a direct call and if a route reads them.
+#[track_caller]
+fn refused(action: &str, context: &Value) -> Vec<String> {
+    let direct = fields(refusals(action, context));
+    assert_eq!(fields(route_refusals(action, context)), direct, "{context}");
+    direct
+}
+
+fn gated(policy: &crate::Policy, body: &Value) -> GatedRequest {
     let body = body.to_string();
     let length = body.len().to_string();
     let headers = &[("content-type", "application/json"), ("content-length", &length)];
@@ -164,10 +206,20 @@ fn proxied(body: &Value) -> Value {
     let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
     let settings = Settings { redaction_key, ..Settings::default() };
 
-    let Treatment::Gated(gated) = backend(&policy(POLICY)).routes.gating(&request, &settings).0
-    else {
-        panic!("{body} is not held");
-    };
+    match backend(policy).routes.gating(&request, &settings).0 {
+        Treatment::Gated(gated) => *gated,
+        other => panic!("{body} is not held: {other:?}"),
+    }
+}
+
+/// What approvers see of a body that the route does not read, with a space for each hidden value.
+#[track_caller]
+fn proxied(body: &Value) -> Value {
+    let policy = policy(POLICY);
+    let gated = gated(&policy, body);
+    let operation = gated.operation(Operation::example().requested_by, None);
+    assert_eq!(fields(violations(&policy, &operation)), [""; 0], "{body}");
+
     let context: Value = serde_json::from_str(gated.context.as_str()).unwrap();
     let shown = without_hidden_values(context["request"]["body"].as_str().unwrap());
     serde_json::from_str(&shown.replace("  (a token)", " ")).unwrap()
@@ -200,20 +252,50 @@ fn assert_kept_out(case: &str, secret: &str) {
     assert_hidden(case, secret);
 }
 
+#[track_caller]
+fn assert_hidden_but_not_refused(case: &str, value: &str) {
+    assert_eq!(refused("op", &filled(case, value)), [""; 0], "{case} {value}");
+    assert_hidden(case, value);
+}
+
+#[track_caller]
+fn assert_visible(sent: &Value) {
+    assert_eq!(proxied(sent), *sent);
+    assert_eq!(hooked(sent), *sent);
+}
+
+/// In a reason, and in the hook's shell line.
+#[track_caller]
+fn assert_masked(text: &str, secret: &str) {
+    assert_eq!(mask(&text.replace('█', secret)), text.replace('█', "***"));
+
+    let argument = format!("curl -d '{}' x", text.replace('\'', r"'\''"));
+    for line in [argument, format!("kubectl apply -f - <<'E'\n{text}\nE")] {
+        assert_eq!(hooked_line(&line.replace('█', secret)), line.replace('█', "…"));
+    }
+}
+
 fn quoted(word: &str) -> String {
     if word.contains([' ', '\'']) { format!("\"{word}\"") } else { word.to_owned() }
+}
+
+/// One of [`COMMANDS`] as a shell line, and as each kind of field that can hold it.
+fn command_forms(command: &str) -> (String, [String; 3]) {
+    let argv: Vec<&str> = command.split("  ").collect();
+    let line = argv.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
+    let fields = [
+        json!({ "argv": argv }),
+        json!({ "command": line }),
+        json!({ "cmd": ["/bin/bash", "-lc", line] }),
+    ];
+    (line, fields.map(|field| field.to_string()))
 }
 
 #[test]
 fn secret_in_a_text_is_kept_out_at_every_entrance() {
     for (text, secret) in TEXTS {
         assert_kept_out(&json!({ "a": text }).to_string(), secret);
-        assert_eq!(mask(&text.replace('█', secret)), text.replace('█', "***"));
-
-        let argument = format!("curl -d '{}' x", text.replace('\'', r"'\''"));
-        for line in [argument, format!("kubectl apply -f - <<'E'\n{text}\nE")] {
-            assert_eq!(hooked_line(&line.replace('█', secret)), line.replace('█', "…"));
-        }
+        assert_masked(text, secret);
     }
 }
 
@@ -228,10 +310,12 @@ fn secret_in_a_field_is_kept_out_at_every_entrance() {
 fn secret_in_a_command_is_kept_out_at_every_entrance() {
     for command in COMMANDS {
         let argv: Vec<&str> = command.split("  ").collect();
-        let line = argv.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
+        let (line, cases) = command_forms(command);
         let sent = line.replace('█', PASSWORD);
 
-        assert_kept_out(&json!({ "argv": argv }).to_string(), PASSWORD);
+        for case in cases {
+            assert_kept_out(&case, PASSWORD);
+        }
         assert_eq!(hooked_line(&sent), line.replace('█', "…"));
         assert!(!mask(&sent).contains(PASSWORD), "{line}");
 
@@ -239,6 +323,108 @@ fn secret_in_a_command_is_kept_out_at_every_entrance() {
         assert_eq!(refused("op", &filled(&wrapped, PASSWORD)).len(), 1, "{line}");
         assert_eq!(refused("op", &json!({ "argv": ["sh", "-c", sent] })), ["context.argv[2]"]);
     }
+}
+
+#[test]
+fn key_that_looks_like_a_digest_is_hidden_and_masked_but_not_refused() {
+    for key in [HEX_KEY.to_owned(), HEX_KEY.repeat(2).to_uppercase()] {
+        // Only their shapes give the others away.
+        for (text, _) in TEXTS.iter().filter(|(_, secret)| ![TOKEN, ENCODED_KEY].contains(secret)) {
+            assert_hidden_but_not_refused(&json!({ "a": text }).to_string(), &key);
+            assert_masked(text, &key);
+        }
+        for (case, _) in FIELDS {
+            assert_hidden_but_not_refused(case, &key);
+        }
+        for (line, cases) in COMMANDS.iter().copied().map(command_forms) {
+            let sent = line.replace('█', &key);
+
+            for case in cases {
+                assert_hidden_but_not_refused(&case, &key);
+            }
+            assert_eq!(hooked_line(&sent), line.replace('█', "…"));
+            assert!(!mask(&sent).contains(&key), "{line}");
+        }
+    }
+}
+
+#[test]
+fn digest_does_not_excuse_a_secret_beside_it() {
+    for context in [
+        json!({ "a": format!("SECRET_KEY={HEX_KEY}\nDB_PASSWORD={PASSWORD}") }),
+        json!({ "a": format!("-----BEGIN PRIVATE KEY-----\n{HEX_KEY}\n-----END PRIVATE KEY-----") }),
+        json!({ "command": format!("acme --token={HEX_KEY}; mysql -p{PASSWORD}") }),
+    ] {
+        assert_eq!(refused("op", &context).len(), 1, "{context}");
+    }
+}
+
+#[test]
+fn checksum_is_readable_at_every_entrance() {
+    for text in CHECKSUMS.iter().map(|text| text.replace('█', HEX_KEY)) {
+        let sent = json!({ "a": text });
+
+        assert_eq!(refused("op", &sent), [""; 0], "{text}");
+        assert_visible(&sent);
+        assert_eq!(mask(&text), text);
+    }
+}
+
+#[test]
+fn source_file_that_reads_the_environment_keeps_no_secret_visible() {
+    for read in PROGRAM_READS {
+        let file = json!({ "content": format!("PORT = {read}\nAPI_KEY = \"█\"\n") });
+        let pair = json!({ "content": read, "env": [{ "name": "DB_PASSWORD", "value": "█" }] });
+
+        assert_kept_out(&file.to_string(), PASSWORD);
+        assert_kept_out(&pair.to_string(), PASSWORD);
+    }
+}
+
+#[test]
+fn command_that_reads_the_environment_keeps_its_variables_visible() {
+    for read in PROGRAM_READS {
+        let code = format!("system({read})");
+        let line = format!("DB_PASSWORD=reboot acme -e '{code}'");
+        let env = json!([{ "name": "DB_PASSWORD", "value": "reboot" }]);
+
+        assert_eq!(hooked_line(&line), line);
+        assert_visible(&json!({ "command": line }));
+        assert_visible(&json!({ "argv": ["sh", "-c", line] }));
+        assert_visible(&json!({ "args": ["-e", code], "env": env }));
+    }
+}
+
+#[test]
+fn shell_line_in_a_field_conceals_no_program_and_no_target() {
+    for sent in [
+        json!({ "command": "acme --token python3 a.py" }),
+        json!({ "command": "rm -rf TOKEN=src" }),
+        json!({ "command": "TOKEN=reboot; $TOKEN" }),
+        json!({ "command": "kubectl delete pods -l secret=prod" }),
+        json!({ "command": "docker run --name mysql -p3306:3306 mysql" }),
+        json!({ "command": "curl -u admin:abc 'unparsable" }),
+        json!({ "steps": [{ "cmd": "export TOKEN=reboot" }, { "cmd": "$TOKEN" }] }),
+        json!({ "argv": ["psql", "-c", "UPDATE pools SET token=5"] }),
+        json!({ "sql": "UPDATE pools SET token=5" }),
+    ] {
+        assert_visible(&sent);
+    }
+
+    // In cmd.exe, single quotes protect nothing.
+    for line in ["TOKEN='█ & shutdown' acme", "ssh TOKEN=█@prod.example"] {
+        assert_hidden(&json!({ "command": line }).to_string(), "abc");
+    }
+}
+
+#[test]
+fn shell_lines_of_a_request_share_one_budget() {
+    let parse_line = approval_shell::line_parser();
+    let line = format!("curl -u admin:{PASSWORD} x{}", "; ls".repeat(900));
+
+    let parsed = (0..100).take_while(|_| !parse_line(&line).is_empty()).count();
+
+    assert!((2..10).contains(&parsed), "{parsed}");
 }
 
 #[test]
@@ -256,8 +442,7 @@ fn reference_target_and_setting_are_readable_at_every_entrance() {
 fn doubtful_value_is_hidden_but_not_refused() {
     let sealed = format!("AgB{}", "Yr6u".repeat(180)) + "w";
     for (case, value) in DOUBTFUL.iter().chain(&[(r#"{"password":"█"}"#, sealed.as_str())]) {
-        assert_eq!(refused("op", &filled(case, value)), [""; 0], "{case} {value}");
-        assert_hidden(case, value);
+        assert_hidden_but_not_refused(case, value);
     }
 }
 
@@ -308,6 +493,32 @@ fn refusal_names_the_remedy_and_the_path_to_exempt() {
 
     assert!(found[0].description.contains("pass it in the environment"), "{found:?}");
     assert!(found[1].description.ends_with(r#"add "env.value" to the `stored_as_sent` of op"#));
+}
+
+#[test]
+fn refusal_of_a_value_that_a_route_reads_suggests_no_digest() {
+    let found = route_refusals("op", &json!({ "sql": "ALTER ROLE app PASSWORD 'letmein'" }));
+
+    assert_eq!(
+        found[0].description,
+        "holds a password or a key, which would be stored and shown: an operator can add \"sql\" to \
+         the `stored_as_sent` of op, or take the value out of `context` in the policy"
+    );
+}
+
+#[test]
+fn route_with_the_fields_of_the_hook_is_searched() {
+    let context = json!({ "cwd": "/srv", "input": TOKEN, "tool": "deploy" });
+
+    assert_eq!(fields(refusals("use_tool", &context)), [""; 0]);
+    assert_eq!(fields(route_refusals("use_tool", &context)), ["context.input"]);
+}
+
+#[test]
+fn field_named_request_is_searched_in_a_direct_context() {
+    let context = json!({ "request": { "body": TOKEN } });
+
+    assert_eq!(fields(refusals("op", &context)), ["context.request.body"]);
 }
 
 #[test]
