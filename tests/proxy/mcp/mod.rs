@@ -24,6 +24,7 @@ mod held_tasks;
 mod holding;
 mod next_steps;
 mod reference_servers;
+mod secrets;
 mod task_clients;
 mod tasks;
 mod transport;

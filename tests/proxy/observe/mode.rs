@@ -4,7 +4,7 @@ use approval_client::proto::ApprovalState;
 use approval_service::proto::envoy::check_response::HttpResponse;
 use nix::sys::signal::Signal;
 use test_support::{
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     metrics::numbers,
     poll::eventually,
@@ -48,6 +48,24 @@ async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
     assert_eq!(check(&proxy, DELETE).await, "pending_approval");
     assert_eq!(check(&proxy, refund).await, "pass", "the budget is unused");
     assert_eq!(check(&proxy, refund).await, "pending_approval");
+}
+
+#[tokio::test]
+async fn secret_in_a_value_that_the_route_reads_would_be_refused() {
+    let policy = observing()
+        .add_key("backends.shop.routes.2.context.url", "query:url")
+        .add_key("actions.refund.cases.0.extra_fields", inline("['url']"))
+        .add_key("actions.refund.cases.1.extra_fields", inline("['url']"));
+    let Fixture { server, backend: proxy, .. } = Fixture::with_policy(&policy).await;
+
+    // A case allows the first without storing it. A budget would store the second.
+    for amount in [1, 5, 50] {
+        let line = format!("POST /refunds/w1?amount={amount}&url=redis://:hunter2@cache");
+        assert_eq!(check(&proxy, &line).await, "pass", "{line}");
+    }
+
+    let traffic = traffic(&server.caller("viewer").await).await;
+    assert_eq!(outcomes(&traffic), ["1 exempt", "2 would_refuse invalid_operation"]);
 }
 
 #[tokio::test]
