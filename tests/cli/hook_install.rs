@@ -20,7 +20,7 @@ use tokio::process::Command;
 
 use super::hook::{refusal, server};
 
-const CLAUDE_FILE: &str = ".claude/settings.json";
+pub(super) const CLAUDE_FILE: &str = ".claude/settings.json";
 
 const JSON_SETTINGS: &str = r#"{
     "theme": "dark",
@@ -48,26 +48,26 @@ command = "true"
 api_key = "secret"
 "#;
 
-struct Home(TempDir);
+pub(super) struct Home(TempDir);
 
 impl Home {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
-    fn write(&self, file: &str, text: &str) -> PathBuf {
+    pub(super) fn write(&self, file: &str, text: &str) -> PathBuf {
         let file = self.0.path().join(file);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, text).unwrap();
         file
     }
 
-    fn read(&self, file: &str) -> String {
+    pub(super) fn read(&self, file: &str) -> String {
         fs::read_to_string(self.0.path().join(file)).unwrap_or_default()
     }
 
     /// A command without the developer's variables, which could lead to their real settings.
-    fn isolated(&self, command: &Command) -> Command {
+    pub(super) fn isolated(&self, command: &Command) -> Command {
         let mut isolated = Command::new(command.as_std().get_program());
         isolated.args(command.as_std().get_args()).env_clear().env("HOME", self.0.path());
         isolated.current_dir(self.0.path());
@@ -78,7 +78,7 @@ impl Home {
         run(self.isolated(&command)).await
     }
 
-    async fn install(&self, person: &Person, arguments: &[&str]) -> CommandOutput {
+    pub(super) async fn install(&self, person: &Person, arguments: &[&str]) -> CommandOutput {
         let arguments =
             [&["hook", "install", "--workspace", "prod", "--user", "sam"], arguments].concat();
         self.run(person.command(&arguments)).await
@@ -108,6 +108,7 @@ async fn install_is_repeatable_and_uninstall_restores_the_file() {
         assert!(ran.out.starts_with("Installed"), "{ran:?}");
         assert!(installed.contains(timeout) && installed.contains(" || exit 2"), "{installed}");
         assert_eq!(installed.contains(r#""onFailure": "block""#), agent == "claude");
+        assert_eq!(installed.contains(r#""name""#), agent == "gemini", "{installed}");
 
         let status = home.run(bare(&["hook", "status"])).await;
         assert!(
@@ -224,6 +225,7 @@ async fn unusable_settings_file_stays_untouched() {
         ("claude", CLAUDE_FILE, r#"{"hooks": {}, "hooks": {}}"#, "duplicate key"),
         ("claude", CLAUDE_FILE, r#"{"disableAllHooks": true}"#, "would not run"),
         ("gemini", gemini, r#"{"hooksConfig": {"enabled": false}}"#, "would not run"),
+        ("gemini", gemini, r#"{"hooksConfig": {"disabled": ["wait-for-approval"]}}"#, "not run"),
         ("kimi", kimi, "\napi_key = \"secret", "line 2"),
         ("kimi", kimi, "hooks = 1", "not a list"),
     ] {
@@ -330,4 +332,21 @@ async fn status_finds_what_keeps_a_hook_from_working() {
         let ran = status().await;
         assert!(ran.code == Some(1) && ran.out.contains(words), "{old}: {ran:?}");
     }
+}
+
+#[tokio::test]
+async fn geminis_hook_has_a_name_that_status_does_not_require() {
+    let Fixture { server, .. } = server().await;
+    let home = Home::new();
+    let file = ".gemini/settings.json";
+    let person = Person::of("backend", server.address);
+    home.install(&person, &["gemini"]).await;
+
+    let mut settings: Value = serde_json::from_str(&home.read(file)).unwrap();
+    let gate = settings["hooks"]["BeforeTool"][0]["hooks"][0].as_object_mut().unwrap();
+    assert_eq!(gate.remove("name"), Some("wait-for-approval".into()));
+    home.write(file, &settings.to_string());
+
+    let ran = home.run(bare(&["hook", "status"])).await;
+    assert!(ran.code == Some(0) && ran.out.contains("gemini: ok"), "{ran:?}");
 }

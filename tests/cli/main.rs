@@ -16,6 +16,7 @@ mod export;
 mod helping;
 mod hook;
 mod hook_branch;
+mod hook_connect;
 mod hook_editors;
 mod hook_install;
 mod hook_session;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{
     message::WAITING,
-    settings::{Entry, Format},
+    settings::{Entry, Format, GATE_NAME, REPORT_NAME},
 };
 use crate::{
     environment::{directory, search_path},
@@ -127,7 +127,10 @@ impl Agent {
         };
         let matcher = self.matcher(all_tools);
         let mut entries = vec![self.gate_entry(all_tools, gate)];
-        let report = self.handler(&report, &[]);
+        let report = match self {
+            Self::Gemini => self.handler(&report, &[("name", REPORT_NAME.into())]),
+            _ => self.handler(&report, &[]),
+        };
         entries.extend(after.iter().map(|event| self.entry(event, matcher, report.clone())));
         let wake_option = match self {
             Self::Claude => Some(("asyncRewake", true.into())),
@@ -149,6 +152,8 @@ impl Agent {
                 // `onFailure` also covers a timeout, in the versions that support it.
                 &[("onFailure", "block".into()), ("statusMessage", WAITING.into())],
             ),
+            Self::Gemini => self.handler(&gate, &[("name", GATE_NAME.into())]),
+            // After any change to its entry, Codex skips a hook until the user trusts it again.
             _ => self.handler(&gate, &[]),
         };
         let event = if self == Self::Gemini { "BeforeTool" } else { "PreToolUse" };
@@ -166,6 +171,12 @@ impl Agent {
             Self::Gemini => "^run_shell_command$",
             Self::Qwen => "^(run_shell_command|monitor)$",
         })
+    }
+
+    /// Whether a matcher is a list of this agent's shell tools, such as `Bash` or `^(Bash|Shell)$`.
+    pub(super) fn matches_only_shells(self, matcher: &str) -> bool {
+        let shells = self.matcher(false).unwrap_or_default();
+        tool_names(matcher).all(|name| tool_names(shells).any(|shell| shell == name))
     }
 
     fn handler(self, line: &HookLine, options: &[(&str, Value)]) -> Value {
@@ -198,4 +209,8 @@ impl Agent {
         }
         Entry { event, value }
     }
+}
+
+fn tool_names(matcher: &str) -> impl Iterator<Item = &str> {
+    matcher.trim_matches(['^', '(', ')', '$']).split('|')
 }

@@ -24,7 +24,12 @@ use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Hook, agent::Agent, gate::GateArgs, install};
+use super::{
+    agent::Agent,
+    gate::{GateArgs, tool_patterns},
+    install::{self, Install},
+    installed::GateLine,
+};
 use crate::{
     ask::{ask, ask_secret, is_interactive},
     authority::Authority,
@@ -41,11 +46,14 @@ const TEST_COMMAND: &str = "echo 'This laptop is connected'";
 #[derive(Args)]
 #[command(after_help = "\
 `approval-authority init` and `person add` print this command for each person. It asks for the \
-agent's token, or reads it from stdin, and stores it in a file that only you can read.
+agent's token, or reads it from stdin, and stores it in a file that only you can read. An \
+existing hook keeps its other options, such as --rules and --wait.
 
 Examples:
   approvalctl connect https://approvals.example.com \\
-    --workspace alice --user alice")]
+    --workspace alice --user alice
+  approvalctl connect https://approvals.example.com \\
+    --workspace alice --user alice --tool 'execute_sql_write$'")]
 pub(crate) struct Connect {
     /// The authority's URL.
     #[arg(value_parser = safe_url)]
@@ -56,6 +64,10 @@ pub(crate) struct Connect {
     /// Your name in the policy. The rule against self-approval depends on it.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: String,
+    /// Also hold the tools whose name matches this regular expression, in addition to those that
+    /// the hook already holds; can be repeated.
+    #[arg(long = "tool", value_name = "PATTERN")]
+    tools: Vec<String>,
     /// The CA certificates that verify the server, in PEM [default: the system's]
     #[arg(long, value_name = "FILE")]
     ca: Option<String>,
@@ -72,23 +84,12 @@ impl Connect {
         if !self.yes && !is_interactive() {
             return Err(usage("there is no terminal to ask which hooks to install: add --yes"));
         }
+        tool_patterns(&self.tools)?;
 
         let token_file = self.store_token()?;
         plain(&format!("Stored the token in {}.\n", token_file.display()))?;
 
-        let mut agents = Agent::value_variants().to_vec();
-        agents.retain(|agent| agent.is_on_this_machine());
-        if agents.is_empty() {
-            plain("Found no coding agent. Run this again after you have installed one.\n")?;
-        }
-        for agent in agents {
-            let name = agent.name();
-            if self.yes || is_yes(&ask(&format!("Install the hook for {name}? [y/N] "))?) {
-                let mut words = vec!["install", name.as_str()];
-                words.extend((agent == Agent::Claude).then_some("--skip-agent-prompt"));
-                self.hook(&words, &token_file)?.run()?;
-            }
-        }
+        self.install_hooks(&token_file)?;
 
         on_this_thread(async {
             let (gate, authority) = self.open(&token_file).await?;
@@ -134,8 +135,34 @@ impl Connect {
         }
     }
 
-    /// `hook` with some words and this laptop's options, so that the defaults are the hook's own.
-    fn hook(&self, words: &[&str], token_file: &Path) -> Result<Hook, CommandFailure> {
+    /// One agent's failure doesn't leave the other agents without their hooks.
+    fn install_hooks(&self, token_file: &Path) -> Result<(), CommandFailure> {
+        let mut agents = Agent::value_variants().to_vec();
+        agents.retain(|agent| agent.is_on_this_machine());
+        if agents.is_empty() {
+            plain("Found no coding agent. Run this again after you have installed one.\n")?;
+        }
+
+        let mut failures = Vec::new();
+        for agent in agents {
+            let name = agent.name();
+            if self.yes || is_yes(&ask(&format!("Install the hook for {name}? [y/N] "))?) {
+                let mut words = vec![name.as_str()];
+                words.extend((agent == Agent::Claude).then_some("--skip-agent-prompt"));
+                let install: Install = self.parse(&words, token_file)?;
+                if let Err(failure) = on_this_thread(install.update()) {
+                    failures.push(failure.about(&format!("cannot connect {name}")));
+                }
+            }
+        }
+
+        let Some(last) = failures.pop() else { return Ok(()) };
+        failures.iter().for_each(CommandFailure::report);
+        Err(last)
+    }
+
+    /// Parses some words and this laptop's options, so that the defaults are the hook's own.
+    fn parse<T: Parser>(&self, words: &[&str], token_file: &Path) -> Result<T, CommandFailure> {
         let mut arguments = vec!["hook".to_owned()];
         arguments.extend(words.iter().map(|word| (*word).to_owned()));
         arguments.extend([
@@ -144,13 +171,13 @@ impl Connect {
             format!("--workspace={}", self.workspace),
             format!("--user={}", self.user),
         ]);
+        arguments.extend(self.tools.iter().map(|pattern| format!("--tool={pattern}")));
         arguments.extend(self.ca.iter().map(|ca| format!("--ca={ca}")));
-        Hook::try_parse_from(arguments).map_err(usage)
+        T::try_parse_from(arguments).map_err(usage)
     }
 
     async fn open(&self, token_file: &Path) -> Result<(GateArgs, Authority), CommandFailure> {
-        let Hook { gate, connection, .. } = self.hook(&[], token_file)?;
-        let gate = gate.ok_or_else(|| usage("--workspace is required"))?;
+        let GateLine { gate, connection } = self.parse(&[], token_file)?;
         Ok((gate, connection.open().await?))
     }
 }

@@ -13,7 +13,7 @@ use approval_client::{
     proto::{Approval, ApprovalState},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
-use regex::{Regex, RegexBuilder};
+use regex::{RegexSet, RegexSetBuilder};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -50,10 +50,10 @@ pub(super) struct GateArgs {
     #[command(flatten)]
     pub(super) selection: Selection,
     /// Also hold other tools whose name matches this regular expression, such as
-    /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook, but
-    /// `install` adds --shell-only]
+    /// '^(Write|Edit)$|^mcp__'; can be repeated [default: every tool that the agent sends to the
+    /// hook, but `install` adds --shell-only]
     #[arg(long = "tool", value_name = "PATTERN")]
-    pub(super) tools: Option<String>,
+    pub(super) tools: Vec<String>,
     /// Let all tools pass that are not a shell.
     #[arg(long, conflicts_with = "tools")]
     pub(super) shell_only: bool,
@@ -185,17 +185,19 @@ impl GateArgs {
     }
 
     fn selects(&self, call: &ToolCall) -> Result<bool, CommandFailure> {
-        match (&call.command, &self.tools) {
-            (Some(command), _) => self.selection.holds(call, command),
-            (None, Some(pattern)) => Ok(tool_pattern(pattern)?.is_match(&call.tool)),
-            (None, None) => Ok(!self.shell_only),
+        if let Some(command) = &call.command {
+            return self.selection.holds(call, command);
         }
+        if self.tools.is_empty() {
+            return Ok(!self.shell_only);
+        }
+        Ok(tool_patterns(&self.tools)?.is_match(&call.tool))
     }
 
-    /// Checks the rules and the pattern, which a call reads only if it needs them.
+    /// Checks the rules and the patterns, which a call reads only if it needs them.
     pub(super) fn validate(&self) -> Result<(), CommandFailure> {
         self.selection.validate()?;
-        self.tools.iter().try_for_each(|pattern| tool_pattern(pattern).map(drop))
+        tool_patterns(&self.tools).map(drop)
     }
 
     /// An operation of this agent, without a context.
@@ -214,24 +216,19 @@ impl GateArgs {
 
     /// The same options as command-line arguments.
     pub(super) fn to_arguments(&self) -> Vec<String> {
-        let options = [
-            ("--workspace", Some(self.workspace.clone())),
-            ("--user", self.user.clone()),
-            ("--tool", self.tools.clone()),
-            ("--wait", Some(format!("{}s", self.wait.as_secs()))),
-        ];
-        let options =
-            options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
-        let flags =
-            [("--skip-agent-prompt", self.skip_agent_prompt), ("--shell-only", self.shell_only)];
-        let flags =
-            flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned());
-        options.chain(self.selection.to_arguments()).chain(flags).collect()
+        let mut options = vec![format!("--workspace={}", self.workspace)];
+        options.extend(self.user.iter().map(|user| format!("--user={user}")));
+        options.extend(self.tools.iter().map(|pattern| format!("--tool={pattern}")));
+        options.push(format!("--wait={}s", self.wait.as_secs()));
+        options.extend(self.selection.to_arguments());
+        options.extend(self.skip_agent_prompt.then(|| "--skip-agent-prompt".to_owned()));
+        options.extend(self.shell_only.then(|| "--shell-only".to_owned()));
+        options
     }
 }
 
-fn tool_pattern(pattern: &str) -> Result<Regex, CommandFailure> {
-    RegexBuilder::new(pattern).dot_matches_new_line(true).build().map_err(|error| {
+pub(super) fn tool_patterns(patterns: &[String]) -> Result<RegexSet, CommandFailure> {
+    RegexSetBuilder::new(patterns).dot_matches_new_line(true).build().map_err(|error| {
         CommandFailure::new(Exit::Usage, format!("--tool is not a valid pattern: {error}"))
     })
 }

@@ -11,17 +11,18 @@ use std::{
     time::Duration,
 };
 
-use approval_api::text_file;
+use approval_api::{escape::Sentence, text_file};
 use approval_client::{ApprovalError, ShownApproval, Verdict, proto::UnlistedActions};
 use approval_command::{Program, shell};
 use approval_shell::field::{RUN_COMMAND, USE_TOOL};
-use clap::Args;
+use clap::{Args, Parser};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{
     agent::{Agent, HookLine},
     gate::GateArgs,
+    installed::InstalledHooks,
     settings::Entry,
 };
 use crate::{
@@ -32,13 +33,13 @@ use crate::{
     output::{paged, plain, print_stderr},
 };
 
-const BINARY_NAME: &str = Program::Ctl.name();
+pub(super) const BINARY_NAME: &str = Program::Ctl.name();
 
-#[derive(Args)]
+#[derive(Parser)]
 #[command(after_help = "\
 The hook holds the commands that a built-in rule finds dangerous, and those that it cannot \
 parse. This checks the server, the token and the policy first. It replaces a previously \
-installed hook, and keeps the rest of the file.
+installed hook, names the options that this drops, and keeps the rest of the file.
 
 Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
@@ -71,12 +72,39 @@ pub(super) struct Uninstall {
 impl Install {
     pub(super) async fn run(mut self) -> Result<(), CommandFailure> {
         // The matcher is not enough, because VS Code ignores it.
-        self.gate.shell_only = self.gate.tools.is_none();
+        self.gate.shell_only = self.gate.tools.is_empty();
         self.gate.selection.make_path_absolute()?;
         if self.gate.user.is_none() {
             self.gate.user = Some(ask_for_user()?);
         }
+        self.apply("Replaced the existing hook").await
+    }
 
+    /// Like [`run`](Self::run), but an existing hook gets only the binary, the connection, the
+    /// workspace, the user and additional tools. It keeps its other options.
+    pub(super) async fn update(self) -> Result<(), CommandFailure> {
+        let file = self.agent.settings_file()?;
+        let hooks =
+            InstalledHooks::read(self.agent).map_err(|why| not_changed(&file, why.message()))?;
+        let options = hooks.reusable_options().map_err(|why| {
+            not_changed(&file, why.message())
+                .with_advice("correct the hook, or remove it and run `approvalctl hook install`")
+        })?;
+        let Some((mut gate, resume_within)) = options else { return self.run().await };
+
+        gate.workspace = self.gate.workspace;
+        gate.user = self.gate.user;
+        for pattern in self.gate.tools {
+            if !gate.tools.contains(&pattern) {
+                gate.tools.push(pattern);
+            }
+            gate.shell_only = false;
+        }
+        Self { gate, resume_within, ..self }.apply("Updated the existing hook").await
+    }
+
+    /// `replaced` starts the message if the agent already had a hook.
+    async fn apply(self, replaced: &str) -> Result<(), CommandFailure> {
         let agent = self.agent;
         let entries = self.entries()?;
         if self.print {
@@ -85,9 +113,16 @@ impl Install {
         } else {
             let checked = check(&self.gate, &self.connection.open().await?).await;
             checked.map_err(|failure| failure.about("nothing was installed"))?;
+
+            // `edit` has the better error for a file that cannot be read.
+            let old_hooks = InstalledHooks::read(agent);
             let (file, had_hook) = edit(agent, &entries)?;
-            let done = if had_hook { "Replaced the existing" } else { "Installed the" };
-            paged(&format!("{done} hook in {}. It applies to new sessions.\n", file.display()))?;
+            let done = if had_hook { replaced } else { "Installed the hook" };
+            paged(&format!("{done} in {}. It applies to new sessions.\n", file.display()))?;
+
+            for option in old_hooks?.options_missing_from(&InstalledHooks::read(agent)?) {
+                warn(&format!("The hook no longer has {}", Sentence(&option)));
+            }
         }
         agent.warnings().iter().for_each(|warning| warn(warning));
         Ok(())
@@ -118,7 +153,7 @@ impl Install {
             let wait = format!("--wait={}s", self.resume_within.as_secs());
             line(&format!("hook wake {name}"), &[wait], self.resume_within)
         });
-        Ok(self.agent.entries(self.gate.tools.is_some(), gate, report, wake))
+        Ok(self.agent.entries(!self.gate.tools.is_empty(), gate, report, wake))
     }
 }
 
@@ -156,7 +191,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
         "{command}",
         json!({ "tool": "Bash", "cwd": "/", "command": "approvalctl hook install" }),
     )];
-    if gate.tools.is_some() {
+    if !gate.tools.is_empty() {
         actions.push((USE_TOOL, "{tool}", json!({ "tool": BINARY_NAME, "cwd": "/", "input": {} })));
     }
 

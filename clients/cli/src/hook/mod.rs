@@ -26,6 +26,7 @@ pub(crate) mod connect;
 mod gate;
 mod git;
 mod install;
+mod installed;
 mod message;
 mod payload;
 mod reason;

@@ -11,6 +11,10 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table};
 
+/// Gemini CLI shows a hook's name while the hook runs, and its command line if it has no name.
+pub(super) const GATE_NAME: &str = "wait-for-approval";
+pub(super) const REPORT_NAME: &str = "report-approved-call";
+
 /// Copilot CLI uses the second.
 const COMMAND_KEYS: [&str; 2] = ["command", "bash"];
 
@@ -52,10 +56,15 @@ impl Handler {
         COMMAND_KEYS.into_iter().find_map(|key| self.fields.get(key)?.as_str()).unwrap_or_default()
     }
 
-    /// Whether it has the event and every field of `other`.
+    pub(super) fn matcher(&self) -> Option<&str> {
+        self.fields.get("matcher")?.as_str()
+    }
+
+    /// Whether it has the event and every field of `other`, except the name, which is only a label.
     pub(super) fn includes(&self, other: &Self) -> bool {
+        let mut required = other.fields.iter().filter(|(key, _)| *key != "name");
         self.event == other.event
-            && other.fields.iter().all(|(key, value)| self.fields.get(key) == Some(value))
+            && required.all(|(key, value)| self.fields.get(key) == Some(value))
     }
 }
 
@@ -197,15 +206,22 @@ fn command_of(handler: &CstNode) -> Option<String> {
     })
 }
 
-/// Checks the switches of Claude Code and Qwen Code, and that of Gemini CLI.
+/// Checks the switches of Claude Code and Qwen Code, and those of Gemini CLI.
 fn check_hooks_are_enabled(settings: &CstObject) -> Result<(), String> {
     if flag(settings, "disableAllHooks") == Some(true) {
         return Err("`disableAllHooks` is true, so the hook would not run".to_owned());
     }
-    match settings.object_value("hooksConfig").and_then(|config| flag(&config, "enabled")) {
-        Some(false) => Err("`hooksConfig.enabled` is false, so the hook would not run".to_owned()),
-        _ => Ok(()),
+
+    let Some(config) = settings.object_value("hooksConfig") else { return Ok(()) };
+    if flag(&config, "enabled") == Some(false) {
+        return Err("`hooksConfig.enabled` is false, so the hook would not run".to_owned());
     }
+    let disabled = config.array_value("disabled").map(|list| list.elements()).unwrap_or_default();
+    let mut names = disabled.iter().filter_map(|name| name.as_string_lit()?.decoded_value().ok());
+    if names.any(|name| name == GATE_NAME) {
+        return Err(format!("`hooksConfig.disabled` has {GATE_NAME}, so the hook would not run"));
+    }
+    Ok(())
 }
 
 fn flag(object: &CstObject, key: &str) -> Option<bool> {

@@ -1,20 +1,17 @@
 //! `hook status`: lists the hooks in the agents' settings, and checks them as `install` does.
 
-use std::{io, path::Path};
-
-use approval_api::{escape::Sentence, text_file};
+use approval_api::escape::Sentence;
 use approval_command::shell::quote;
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use nix::unistd::{AccessFlags, access};
 
 use super::{
-    agent::{Agent, FAIL_CLOSED, HookLine},
-    gate::GateArgs,
+    agent::{Agent, HookLine},
     install::{binary, check, runs_hook},
+    installed::{self, GateLine, InstalledHooks, problem},
     settings::Handler,
 };
 use crate::{
-    authority::ConnectionArgs,
     exit::{CommandFailure, Exit},
     output::paged,
 };
@@ -31,15 +28,6 @@ Examples:
   approvalctl hook status")]
 pub(super) struct Status {}
 
-/// The arguments of an installed gate.
-#[derive(Parser)]
-struct Installed {
-    #[command(flatten)]
-    gate: GateArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
-
 impl Status {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let mut has_hook = false;
@@ -48,7 +36,7 @@ impl Status {
             let name = agent.name();
             let file = agent.settings_file()?;
             let mut lines = Vec::new();
-            let state = match inspect(agent, &file, &mut lines).await {
+            let state = match inspect(agent, &mut lines).await {
                 Ok(false) if !agent.is_on_this_machine() => continue,
                 Ok(false) => "no hook",
                 Ok(true) => {
@@ -75,49 +63,27 @@ impl Status {
     }
 }
 
-fn problem(why: impl std::fmt::Display) -> CommandFailure {
-    CommandFailure::new(Exit::Failure, why)
-}
-
 /// Whether the agent has a hook, which then works. Adds the hook's options to `lines`.
-async fn inspect(
-    agent: Agent,
-    file: &Path,
-    lines: &mut Vec<String>,
-) -> Result<bool, CommandFailure> {
-    let text = match text_file::read(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        read => read?,
-    };
-
-    let this_binary = binary()?;
-    let is_ours = |command: &str| runs_hook(command, &this_binary);
-    let mut gates = agent.format().handlers(&text).map_err(problem)?;
-    gates.retain(|handler| {
-        let command = handler.command();
-        is_ours(command) && !command.contains(" hook report ") && !command.contains(" hook wake ")
-    });
-    let handler = match &gates[..] {
-        [] => return Ok(false),
-        [handler] => handler,
-        _ => return Err(problem("the hook is installed more than once").with_advice(REINSTALL)),
-    };
-
-    let command = handler.command().strip_suffix(FAIL_CLOSED).unwrap_or(handler.command());
-    let Installed { gate, connection } =
-        parse(command).map_err(|failure| failure.with_advice(REINSTALL))?;
+async fn inspect(agent: Agent, lines: &mut Vec<String>) -> Result<bool, CommandFailure> {
+    let hooks = InstalledHooks::read(agent)?;
+    let Some(handler) = hooks.gate().map_err(advise_reinstall)? else { return Ok(false) };
+    check_binary(handler).map_err(advise_reinstall)?;
+    let GateLine { gate, connection } = GateLine::of(handler).map_err(advise_reinstall)?;
     lines.push(Vec::from_iter(gate.to_arguments().iter().map(|word| quote(word))).join(" "));
 
-    let line = HookLine { command: command.to_owned(), wait: gate.wait };
-    let expected = agent.gate_entry(gate.tools.is_some(), line);
+    let line = HookLine { command: installed::command(handler).to_owned(), wait: gate.wait };
+    let expected = agent.gate_entry(!gate.tools.is_empty(), line);
     if !Handler::all_in(expected.event, &expected.value).iter().all(|new| handler.includes(new)) {
         let why = "its entry is outdated or was edited, so some calls may run unchecked";
-        return Err(problem(why).with_advice(REINSTALL));
+        return Err(advise_reinstall(problem(why)));
     }
     // Changes nothing, but finds what makes the agent ignore its hooks.
-    agent.format().replace(&text, &[expected], &is_ours).map_err(problem)?;
+    let this_binary = binary()?;
+    let is_ours = |command: &str| runs_hook(command, &this_binary);
+    agent.format().replace(&hooks.text, &[expected], &is_ours).map_err(problem)?;
     gate.validate()?;
-    if gate.tools.is_none() && !gate.shell_only && matches!(agent, Agent::Claude | Agent::Copilot) {
+    if gate.tools.is_empty() && !gate.shell_only && matches!(agent, Agent::Claude | Agent::Copilot)
+    {
         lines.push(format!("Note: In VS Code, this hook holds every tool, so {REINSTALL}."));
     }
 
@@ -127,14 +93,12 @@ async fn inspect(
     Ok(true)
 }
 
-fn parse(command: &str) -> Result<Installed, CommandFailure> {
-    let words = shlex::split(command).unwrap_or_default();
-    let (program, arguments) = words.split_first().ok_or_else(|| problem("a quote is open"))?;
-    if access(program.as_str(), AccessFlags::X_OK).is_err() {
-        return Err(problem(format!("{program} is not the path of an executable file")));
-    }
-    Installed::try_parse_from(arguments).map_err(|error| {
-        let error = error.to_string();
-        problem(error.lines().next().unwrap_or_default().trim_start_matches("error: "))
-    })
+fn check_binary(handler: &Handler) -> Result<(), CommandFailure> {
+    let program = installed::words(handler)?.into_iter().next().unwrap_or_default();
+    access(program.as_str(), AccessFlags::X_OK)
+        .map_err(|_| problem(format!("{program} is not the path of an executable file")))
+}
+
+fn advise_reinstall(failure: CommandFailure) -> CommandFailure {
+    failure.with_advice(REINSTALL)
 }

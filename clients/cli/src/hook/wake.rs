@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use approval_api::ask_again::{KeySource, RequestEnd};
 use approval_client::proto::{Approval, ApprovalState, GetApprovalRequest};
-use clap::Args;
+use clap::Parser;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ use crate::{
     wait::Changes,
 };
 
-#[derive(Args)]
+#[derive(Parser)]
 #[command(after_help = "Examples:\n  approvalctl hook wake claude --token-file agent.token")]
 pub(super) struct Wake {
     /// The agent that runs the hook: claude or codex.
@@ -28,7 +28,7 @@ pub(super) struct Wake {
     agent: Agent,
     /// How long to wait for a decision, at most 24h.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "24h")]
-    wait: Duration,
+    pub(super) wait: Duration,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
