@@ -14,8 +14,8 @@ def cases(name):
 
 
 class Approver(Gate):
-    def __init__(self):
-        super().__init__(RUN["authority"], RUN["tokens"]["approver"])
+    def __init__(self, url=RUN["authority"], token_file=RUN["tokens"]["approver"]):
+        super().__init__(url, token_file)
 
     def approvals(self, workspace):
         """The approvals of a workspace, the newest first."""
