@@ -122,7 +122,7 @@ async function decide(card, { id, requestHash }, decision) {
     // Only a refusal is certain. A call that has timed out can still arrive.
     error.textContent =
       failure.status < 500
-        ? `Nothing was recorded: ${failure.message}.`
+        ? `Nothing was recorded: ${failure.message}`
         : "There was no answer, so your decision may not be recorded. Try again.";
   });
 }

@@ -61,7 +61,9 @@ async fn page_stays_current_and_acts_only_as_the_user_that_it_shows() {
         return (await response).status()"
     );
     assert_eq!(olivia.run(&second_tab).await, 412);
-    olivia.see("Somebody else has signed in").await;
+    olivia
+        .run("await page.locator('#outage').getByText('Somebody else has signed in').waitFor()")
+        .await;
     let pending = example.person("acme.otto", "GET /approvals?pending=true", json!({})).await;
     assert!(pending.to_string().contains(&id) && !pending.to_string().contains("verdicts"));
 }
