@@ -111,7 +111,7 @@ async fn links_and_search_reach_deferred_lines(settings: Value) {
     request.evaluate("document.querySelector('a[href^=\"#end\"]').click()").await;
     request.assert_on_screen("document.querySelector('.deny')").await;
 
-    for number in [201, 250] {
+    for number in [250, 301] {
         request.reopen("").await;
         assert_eq!(request.evaluate(&format!("find('step_{number}_')")).await, true);
         request.assert_on_screen(&format!("line({number})")).await;
