@@ -129,7 +129,7 @@ async fn list_beside_a_request_of_the_second_page_has_its_neighbours() {
 
     site.log_in(&mut desktop, "alice", &format!("/approvals/{}", ids[55])).await;
 
-    let above = "Above these: 11 more, including 1 of high severity.";
+    let above = "Not listed above: 11 more, including 1 of high severity.";
     check(&desktop.text_on_screen().await, &[above, "w54", "w55", "w56"], &[]);
     desktop.picture("queue-neighbours").await;
     desktop.check().await;

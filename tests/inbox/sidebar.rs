@@ -97,7 +97,7 @@ async fn request_beyond_the_first_rows_keeps_its_flag() {
     let outlier = request_group(&fixture).await;
 
     let page = html(&site, &format!("/approvals/{outlier}")).await;
-    let note = "Above these: 7 more. The inbox shows their flags.";
+    let note = "Not listed above: 7 more. The inbox shows their flags.";
     check(&page, &["Unlike the rest", ">59<", note], &[]);
 
     let review = format!("/review?approval={}&approval={outlier}", ordinary[0]);

@@ -8,7 +8,8 @@ use crate::{Store, StoreError, client::rows::Columns};
 
 const PENDING_EXPIRE_TIME: &str = "\
 SELECT /* pending_expire_time() */ e.expire_time FROM approval_authority.events AS e
-WHERE e.namespace = $1 AND e.approval_id = $2 ORDER BY e.namespace, e.approval_id, e.version LIMIT 1";
+WHERE e.namespace = $1 AND e.approval_id = $2
+ORDER BY e.namespace, e.approval_id, e.version LIMIT 1";
 
 impl Store {
     /// The expiry time in an approval's first event. `None` if retention has deleted its events.

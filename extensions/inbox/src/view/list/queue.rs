@@ -255,7 +255,7 @@ impl Queue {
     /// What precedes the sidebar's first row, because the most urgent requests are there.
     pub(crate) fn note_above(&self) -> Option<String> {
         let rows = &self.rows[..self.listed_range().start];
-        Some(format!("Above these: {}", self.count_unlisted(rows, &self.skipped_above)?))
+        Some(format!("Not listed above: {}", self.count_unlisted(rows, &self.skipped_above)?))
     }
 
     /// What follows the sidebar's last row, so that its end is not taken for the end of the inbox.
