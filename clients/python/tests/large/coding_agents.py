@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 from collections.abc import Callable
+from contextlib import contextmanager
 from dataclasses import dataclass
 from uuid import uuid4
 
@@ -143,6 +144,32 @@ class Claude(Agent):
 
     def continue_conversation(self):
         self.arguments.append("--continue")
+
+    @contextmanager
+    def interactive_session(self, call):
+        """Keeps a session open on a terminal whose screen is discarded."""
+        self.model.reset(*call)
+        answered = {
+            "hasCompletedOnboarding": True,
+            "customApiKeyResponses": {"approved": [self.variables["ANTHROPIC_API_KEY"]]},
+            "projects": {str(self.project): {"hasTrustDialogAccepted": True}},
+        }
+        write(self.home / ".claude.json", json.dumps(answered))
+
+        screen, terminal = os.openpty()
+        command = [os.environ["CLAUDE"], *(word for word in self.arguments if word != "--print")]
+        pipes = {"stdin": terminal, "stdout": terminal, "stderr": terminal}
+        with (
+            subprocess.Popen("cat", stdin=screen, stdout=subprocess.DEVNULL) as reader,
+            subprocess.Popen(command, cwd=self.project, env=self.variables, **pipes) as session,
+        ):
+            try:
+                yield
+            finally:
+                session.kill()
+                reader.kill()
+                os.close(screen)
+                os.close(terminal)
 
 
 class Codex(Agent):

@@ -19,6 +19,13 @@ SCRIPT = "./fake-terraform"
 TIMEOUT_SECONDS = 180
 
 
+def until(condition):
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
 class Machine:
     """A developer's machine with one agent and its own workspace."""
 
@@ -70,6 +77,10 @@ class Machine:
 
     def states(self):
         return [approval.state for approval in self.approver.approvals(self.workspace)]
+
+    def link_pattern(self):
+        """A regular expression for the page of the newest request."""
+        return rf"https?://[\w.:]+/approvals/{self.approver.approvals(self.workspace)[0].id}"
 
     def results(self):
         return self.approver.results(self.workspace)

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 from coding_agents import Claude, Codex, Copilot, Gemini, Kimi, Opencode, Qwen, write
-from machine import SCRIPT, Machine
+from machine import SCRIPT, Machine, until
 
 from approval_client import proto
 from servers import RUN
@@ -28,6 +28,7 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
 
     read = machine.run(destroy)
     assert HELD in read and "--token-file" not in read and machine.executed() == []
+    assert re.search(f"Waiting for approval: {machine.link_pattern()}", read)
     machine.approver.decide_newest(machine.workspace)
     assert (QUOTATION in machine.run(destroy)) == (kind is not Kimi)
     assert machine.executed() == ["destroy"]
@@ -132,6 +133,42 @@ def test_denial_wakes_the_agent(kind, tmp_path):
     assert machine.executed() == []
 
 
+def wrap_note_server(machine, *options):
+    """Gives the agent an MCP server behind the wrapper. Returns a call of its gated tool."""
+    connection = ["--server", RUN["authority"], "--token-file", str(machine.token)]
+    wrapper = ["mcp", "--backend", "api", "--user", "sam", *connection, "--wait", "0s", "--"]
+    server = [sys.executable, str(Path(__file__).with_name("note_server.py")), str(machine.log), *options]
+    machine.agent.add_mcp_server("notes", str(machine.binary), wrapper + server)
+    return "mcp__notes__add_note", {"workspace": machine.workspace}
+
+
+@pytest.mark.parametrize("kind", [Claude, Codex])
+def test_model_gets_the_link_of_a_pending_mcp_call(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+
+    read = machine.run(wrap_note_server(machine))
+
+    assert re.search(f"Give the user this link: {machine.link_pattern()}", read)
+    assert "Do not repeat the call now or work around it" in read and "joins the same request" in read
+    assert "approvalctl approve" not in read and machine.executed() == []
+
+
+def test_claudes_model_learns_that_a_task_has_not_run(tmp_path):
+    machine = Machine(Claude, tmp_path)
+    model = machine.agent.model
+
+    # With --print, Claude Code 2.1.361 doesn't accept tasks.
+    with machine.agent.interactive_session(wrap_note_server(machine, "--discovery")):
+        until(lambda: "tool_result" in model.conversation)
+        assert "task approvalctl-not-run-until-approved-" in model.conversation and machine.executed() == []
+
+        machine.approver.decide_newest(machine.workspace)
+        until(lambda: "The note was added" in model.conversation)
+
+    assert model.calls == 1
+    assert machine.executed() == ["note"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]
+
+
 @pytest.mark.parametrize("kind", [Claude, Codex])
 def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
     machine = Machine(kind, tmp_path)
@@ -139,23 +176,7 @@ def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
     shutil.rmtree(machine.agent.project / ".git")
     # These agents pass the call's id on to the server, and most models choose a new one each time.
     machine.agent.model.call_id = lambda: f"call_{uuid4().hex}"
-    wrapper = [
-        "mcp",
-        "--backend",
-        "api",
-        "--user",
-        "sam",
-        "--server",
-        RUN["authority"],
-        "--token-file",
-        str(machine.token),
-        "--wait",
-        "0s",
-        "--",
-    ]
-    server = [sys.executable, str(Path(__file__).with_name("note_server.py")), str(machine.log)]
-    machine.agent.add_mcp_server("notes", str(machine.binary), wrapper + server)
-    add_note = ("mcp__notes__add_note", {"workspace": machine.workspace})
+    add_note = wrap_note_server(machine)
 
     assert "is pending" in machine.run(add_note) and machine.executed() == []
     machine.approver.decide_newest(machine.workspace)

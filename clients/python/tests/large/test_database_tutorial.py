@@ -10,14 +10,13 @@ import signal
 import socket
 import subprocess
 import tempfile
-import time
 import tomllib
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from coding_agents import PROMPT, Claude, write
-from machine import TIMEOUT_SECONDS, Machine
+from machine import TIMEOUT_SECONDS, Machine, until
 
 from approval_client import proto
 from servers import RUN, Approver
@@ -43,13 +42,6 @@ actions = ["*"]
 def free_port():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]
-
-
-def until(condition):
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 class Postgres:
