@@ -24,13 +24,15 @@ await context.addInitScript(() => {
   });
 });
 
+// All URLs share a tab, because starting a renderer would hide their differences.
+const page = await context.newPage();
 for await (const url of createInterface({ input: process.stdin })) {
-  const page = await context.newPage();
   await page.goto(url, { timeout: 120_000 });
   const milliseconds = await page.evaluate(() => globalThis.firstFrame);
   if (!(await page.evaluate(() => document.querySelector(".operation") !== null)))
     throw new Error(`${url} shows no request`);
-  await page.close();
+  // The request would otherwise keep updating itself during the next measurement.
+  await page.goto(new URL("/", url).href);
   console.log(milliseconds);
 }
 await browser.close();
