@@ -501,8 +501,8 @@ fn refusal_of_a_value_that_a_route_reads_suggests_no_digest() {
 
     assert_eq!(
         found[0].description,
-        "holds a password or a key, which would be stored and shown: an operator can add \"sql\" to \
-         the `stored_as_sent` of op, or take the value out of `context` in the policy"
+        "holds a password or a key, which would be stored and shown: an operator can add \"sql\" \
+         to the `stored_as_sent` of op, or take the value out of `context` in the policy"
     );
 }
 
