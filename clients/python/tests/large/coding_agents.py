@@ -51,6 +51,11 @@ class Model:
         return f"call_{self.calls}"
 
     def anthropic(self, request):
+        # On a busy machine, Claude Code asks the model before an MCP server has started.
+        offered = {tool["name"] for tool in request.get("tools", [])}
+        if "WaitForMcpServers" in offered and self.tool not in offered:
+            return claude_code_events([(f"wait_{uuid4().hex}", "WaitForMcpServers", {})])
+
         calls = [(self.call_id(), self.tool, self.arguments)] if self.should_call(request, request["messages"]) else []
         return claude_code_events(calls)
 
@@ -136,6 +141,7 @@ class Claude(Agent):
     def configure(self):
         self.variables |= {"ANTHROPIC_BASE_URL": stream(self.model.anthropic), "ANTHROPIC_API_KEY": "none"}
         self.variables |= {"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1", "ENABLE_TOOL_SEARCH": "false"}
+        self.variables |= {"MCP_TIMEOUT": "120000"}
         return ["--print", PROMPT, "--allowedTools", "Bash", "Write"]
 
     def add_mcp_server(self, name, command, arguments):

@@ -159,7 +159,7 @@ def test_claudes_model_learns_that_a_task_has_not_run(tmp_path):
 
     # With --print, Claude Code 2.1.361 doesn't accept tasks.
     with machine.agent.interactive_session(wrap_note_server(machine, "--discovery")):
-        until(lambda: "tool_result" in model.conversation)
+        until(lambda: "call_1" in model.conversation)
         assert "task approvalctl-not-run-until-approved-" in model.conversation and machine.executed() == []
 
         machine.approver.decide_newest(machine.workspace)
