@@ -55,12 +55,21 @@ pub(super) async fn show(site: &OidcInbox, arguments: &[&str]) -> String {
     shown.out
 }
 
-/// The lines of values that are visible without a tap, and by how much the page overflows.
-const VISIBLE_LINES: &str = "return await page.evaluate(() => [
-    [...document.querySelectorAll('.code-line')].filter((line) => line.checkVisibility())
-        .map((line) => line.innerText.replace(/\\s+/g, ' ').trim()),
-    document.documentElement.scrollWidth - innerWidth,
-])";
+/// The lines of values that a reader can scroll to without a tap, and by how much the page
+/// overflows.
+const VISIBLE_LINES: &str = r"return await page.evaluate(async () => {
+    const lines = [];
+    for (const line of document.querySelectorAll('.code-line')) {
+        if (!line.checkVisibility()) continue;
+        while (!line.checkVisibility({ contentVisibilityAuto: true })) {
+            line.scrollIntoView();
+            await new Promise(requestAnimationFrame);
+        }
+        lines.push(line.innerText.replace(/\s+/g, ' ').trim());
+    }
+    scrollTo(0, 0);
+    return [lines, document.documentElement.scrollWidth - innerWidth];
+})";
 
 const COLLAPSED_INDENTS: &str = "return await page.locator('.indent').evaluateAll((all) =>
     all.filter((indent) => indent.checkVisibility() && indent.offsetWidth === 0).length)";
