@@ -11,8 +11,8 @@ use crate::{
     authorization,
     characters::Characters,
     names::{
-        Place, ends_with_any, is_any, is_name_char, is_secret, is_switch_name, leading_name,
-        letters, name_before,
+        Place, ends_with_any, is_any, is_command_name, is_name_char, is_secret, is_switch_name,
+        leading_name, letters, name_before,
     },
     pairs::may_be_secret_label,
     readable::{is_readable, is_switch},
@@ -24,9 +24,6 @@ use crate::{
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
 const MIN_QUERY_SECRET_BYTES: usize = 16;
-
-/// The fields of JSON that hold a command, or its arguments.
-const COMMAND_FIELDS: [&str; 5] = ["args", "argv", "cmd", "command", "entrypoint"];
 
 const SHELLS: [&str; 5] = ["ash", "bash", "dash", "sh", "zsh"];
 
@@ -325,10 +322,6 @@ fn is_complete_argument(word: &str) -> bool {
     !word.contains(['{', '*', '?', '[', '`'])
         && !word.starts_with('$')
         && (has_value || !word.starts_with('-'))
-}
-
-pub(crate) fn is_command_name(field: &str) -> bool {
-    is_any(field, &COMMAND_FIELDS)
 }
 
 /// Whether the next word of a command is a shell line, as it is after `sh -c` or `bash -lc`.

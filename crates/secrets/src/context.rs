@@ -11,7 +11,7 @@ use crate::{
     commands,
     free_text::mask,
     json::{Reader, Token},
-    names::{Place, ends_with_any, is_any, is_secret},
+    names::{Place, ends_with_any, is_any, is_command_name, is_secret},
     pairs,
     text::{Kind, first_kind},
     values::{is_hex_digest, is_resource_name, is_unmistakable},
@@ -285,7 +285,7 @@ impl Syntax {
     fn of(name: &str) -> Self {
         if authorization::is_header_name(name) {
             Self::Authorization
-        } else if commands::is_command_name(name) {
+        } else if is_command_name(name) {
             Self::Command
         } else {
             Self::Text

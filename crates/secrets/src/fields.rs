@@ -13,7 +13,7 @@ use crate::{
     encoding::decoded,
     json::{Field, Json},
     lines::{self, ParseLine},
-    names::{Place, ends_with_any, is_secret, letters},
+    names::{Place, ends_with_any, is_command_name, is_secret, letters},
     pairs,
     readable::{is_readable, is_switch},
     siblings,
@@ -213,8 +213,7 @@ impl<'a> Search<'a> {
                     let own = std::iter::from_fn(|| arguments.next_if(|(at, _)| *at == index));
                     let clues = Clues {
                         secrets: own.map(|(_, secret)| secret).collect(),
-                        is_line: commands::is_command_name(name)
-                            && commands::expects_line(&words[..index]),
+                        is_line: is_command_name(name) && commands::expects_line(&words[..index]),
                     };
                     self.visit(item, name, &paths_within(exempt, index), secrecy, clues);
                 }
@@ -259,7 +258,7 @@ impl<'a> Search<'a> {
             }
 
             let exempt = paths_within(exempt, name);
-            let clues = Clues { secrets, is_line: commands::is_command_name(name) };
+            let clues = Clues { secrets, is_line: is_command_name(name) };
             self.visit(value, if name.contains('\0') { "" } else { name }, &exempt, secrecy, clues);
         }
     }

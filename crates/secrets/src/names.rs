@@ -15,6 +15,9 @@ pub enum Place {
     Body,
 }
 
+/// The fields of JSON that hold a command, or its arguments.
+const COMMAND_FIELDS: [&str; 5] = ["args", "argv", "cmd", "command", "entrypoint"];
+
 /// How the name of a secret ends in any place. All lists are in the form of [`letters`].
 const ENDINGS: [&str; 20] = [
     "accesstoken",
@@ -150,6 +153,10 @@ pub(crate) fn ends_with_any(text: &str, endings: &[&str]) -> bool {
         let start = text.len().saturating_sub(ending.len());
         text.as_bytes()[start..].eq_ignore_ascii_case(ending.as_bytes())
     })
+}
+
+pub(crate) fn is_command_name(field: &str) -> bool {
+    is_any(field, &COMMAND_FIELDS)
 }
 
 /// Whether a text is one of `words`, ignoring the case of ASCII letters.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::is_command_name;
+use crate::names::is_command_name;
 
 /// A shell's ways to read a variable without writing `$NAME`.
 const SHELL_READS: [&str; 7] = ["${!", "\\$$", "${$", "'$'", "printenv", "declare -n", "local -n"];

@@ -43,7 +43,7 @@ pub fn mask(
     if let Ok((analysis, secrets)) = walk::line(line, RuleSet::built_in(), None) {
         let mut seen = BTreeSet::new();
         let unlimited = Cell::new(usize::MAX);
-        for (_, value) in secrets.maskable(&unlimited) {
+        for (_, value) in secrets.maskable(|text| is_dangerous(text, &unlimited)) {
             let placeholder = placeholder(keyed_hash(line[value.span()].as_bytes()));
             in_line.extend(replacements(&value, placeholder.clone()));
             for form in [value.as_str(), &line[value.span()]] {
@@ -85,7 +85,7 @@ fn line_secrets(line: &str, budget: &Cell<usize>) -> Vec<LineSecret> {
 
     let mut found = Vec::new();
     let mut in_line = Vec::new();
-    for (variable, value) in secrets.maskable(budget) {
+    for (variable, value) in secrets.maskable(|text| is_dangerous(text, budget)) {
         let variable = variable.map(str::to_owned);
         // A quote follows the first piece, and hiding would end there anyway.
         found.extend(value.pieces().into_iter().next().map(|range| LineSecret { range, variable }));
@@ -97,6 +97,11 @@ fn line_secrets(line: &str, budget: &Cell<usize>) -> Vec<LineSecret> {
     } else {
         Vec::new()
     }
+}
+
+fn is_dangerous(command: &str, budget: &Cell<usize>) -> bool {
+    walk::line_within(command, RuleSet::built_in(), None, budget)
+        .is_ok_and(|(analysis, _)| !analysis.matches.is_empty())
 }
 
 /// The quotes between the pieces of a value stay, so the quoting stays balanced.

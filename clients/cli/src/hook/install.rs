@@ -2,7 +2,6 @@
 
 use std::{
     cell::Cell,
-    env,
     fmt::Display,
     fs::{self, File, OpenOptions},
     io::{self, Write},
@@ -13,7 +12,7 @@ use std::{
 
 use approval_api::{escape::Sentence, text_file};
 use approval_client::{ApprovalError, ShownApproval, Verdict, proto::UnlistedActions};
-use approval_command::{Program, shell};
+use approval_command::shell;
 use approval_shell::field::{RUN_COMMAND, USE_TOOL};
 use clap::{Args, Parser};
 use serde_json::json;
@@ -21,6 +20,7 @@ use uuid::Uuid;
 
 use super::{
     agent::{Agent, HookLine},
+    binary::{BINARY_NAME, binary, runs_hook},
     gate::GateArgs,
     installed::InstalledHooks,
     settings::Entry,
@@ -28,12 +28,9 @@ use super::{
 use crate::{
     ask::{ask, is_interactive},
     authority::{Authority, ConnectionArgs},
-    environment,
     exit::{CommandFailure, Exit},
     output::{paged, plain, print_stderr},
 };
-
-pub(super) const BINARY_NAME: &str = Program::Ctl.name();
 
 #[derive(Parser)]
 #[command(after_help = "\
@@ -293,27 +290,4 @@ fn fill_replacement(new: &mut File, replaced: &Path, text: &str) -> io::Result<(
     }
     new.write_all(text.as_bytes())?;
     new.sync_all()
-}
-
-/// Whether a command runs `hook` of this binary, or of another copy of it.
-pub(super) fn runs_hook(command: &str, binary: &str) -> bool {
-    let Some((first, _)) = command.split_once(" hook ") else { return false };
-    let path = match first.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
-        Some(quoted) => quoted,
-        None if first.contains(' ') => return false,
-        None => first,
-    };
-    let name = path.rsplit('/').next().unwrap_or(path);
-    first == binary || name.starts_with(Program::Ctl.name())
-}
-
-/// This binary's absolute path, quoted, because an editor may start the agent with another `PATH`.
-/// A link in `PATH` is preferred: it stays valid when a package manager upgrades its target.
-pub(super) fn binary() -> io::Result<String> {
-    let real = env::current_exe()?.canonicalize()?;
-    let mut links = environment::search_path().into_iter().map(|path| path.join(BINARY_NAME));
-    let link =
-        links.find(|link| link.is_absolute() && link.canonicalize().is_ok_and(|to| to == real));
-    let path = link.unwrap_or(real).into_os_string().into_string();
-    Ok(shell::quote(&path.map_err(|_| io::Error::other("the binary's path is not UTF-8"))?))
 }

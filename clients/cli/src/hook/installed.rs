@@ -7,8 +7,8 @@ use clap::Parser;
 
 use super::{
     agent::{Agent, FAIL_CLOSED},
+    binary::{BINARY_NAME, binary, runs_hook},
     gate::GateArgs,
-    install::{BINARY_NAME, binary, runs_hook},
     settings::Handler,
     wake::Wake,
 };

@@ -22,6 +22,7 @@ use super::{
 };
 
 pub(crate) mod agent;
+mod binary;
 pub(crate) mod connect;
 mod gate;
 mod git;

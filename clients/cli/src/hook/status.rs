@@ -7,7 +7,8 @@ use nix::unistd::{AccessFlags, access};
 
 use super::{
     agent::{Agent, HookLine},
-    install::{binary, check, runs_hook},
+    binary::{binary, runs_hook},
+    install::check,
     installed::{self, GateLine, InstalledHooks, problem},
     settings::Handler,
 };

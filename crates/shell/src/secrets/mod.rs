@@ -9,18 +9,14 @@
 mod documents;
 mod saved_files;
 
-use std::{cell::Cell, collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, ops::Range};
 
 use approval_secrets::{
     Kind, Secret, commands, is_inert, reads_variables_indirectly, without_comment_markers,
 };
 
 use self::saved_files::SavedFiles;
-use crate::{
-    RuleSet,
-    syntax::{Text, Word, expanded_names, is_name_byte},
-    walk,
-};
+use crate::syntax::{Text, Word, expanded_names, is_name_byte};
 
 struct Candidate {
     value: Text,
@@ -158,16 +154,16 @@ impl Secrets {
         self.visible.push(word.text.span());
     }
 
-    /// Each value comes after its variable, if it has one. Checking the values takes from `budget`.
+    /// Each value comes after its variable, if it has one.
     pub(crate) fn maskable(
         &self,
-        budget: &Cell<usize>,
+        is_dangerous: impl Fn(&str) -> bool,
     ) -> impl Iterator<Item = (Option<&str>, Text)> {
         let saved = self.saved.iter().filter(|candidate| !self.is_interpreted(&candidate.value));
         let read_back = self.saved_files.bodies_read_back();
         let candidates = self.candidates.iter().chain(saved);
         candidates.flat_map(move |candidate| {
-            let parts = self.maskable_parts(candidate, &read_back, budget).into_iter();
+            let parts = self.maskable_parts(candidate, &read_back, &is_dangerous).into_iter();
             parts.map(move |part| (candidate.variable.as_deref(), part))
         })
     }
@@ -176,7 +172,7 @@ impl Secrets {
         &self,
         Candidate { value, variable, depth, is_quoted }: &Candidate,
         read_back: &[Range<usize>],
-        budget: &Cell<usize>,
+        is_dangerous: impl Fn(&str) -> bool,
     ) -> Vec<Text> {
         let span = value.span();
         let text = value.as_str();
@@ -199,7 +195,7 @@ impl Secrets {
         let is_data = overlaps_any(&span, &self.assignments)
             || variable.is_none() && overlaps_any(&span, &self.settings);
         // No list has every way to read a variable, so a dangerous command is never a secret.
-        if is_data && !overlaps_any(&span, read_back) && !is_dangerous(text, budget) {
+        if is_data && !overlaps_any(&span, read_back) && !is_dangerous(text) {
             vec![value.clone()]
         } else if is_one_word(value) {
             let parts = without_comment_markers(text, 0..text.len());
@@ -220,11 +216,6 @@ fn is_one_word(value: &Text) -> bool {
     text.trim_end_matches('=').chars().all(is_inert)
         && !text.contains("../")
         && value.pieces().len() == 1
-}
-
-fn is_dangerous(command: &str, budget: &Cell<usize>) -> bool {
-    walk::line_within(command, RuleSet::built_in(), None, budget)
-        .is_ok_and(|(analysis, _)| !analysis.matches.is_empty())
 }
 
 fn overlaps(span: &Range<usize>, other: &Range<usize>) -> bool {

@@ -286,8 +286,8 @@ impl People {
     }
 
     /// Whether the target of a stop could be an actor. It errs towards yes, because nobody may
-    /// resume their own stop. But it ignores domains, paths and tags, which can name every approver:
-    /// otherwise nobody could resume the stop.
+    /// resume their own stop. But it ignores domains, paths and tags, which can name every
+    /// approver: otherwise nobody could resume the stop.
     pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
         let named = Principal::parse(target).map(|principal| Actor::new(principal, None));
         let resolved = self.resolve(actor);
