@@ -47,7 +47,8 @@ def sign(person: str, **claims: str) -> str:
     now = int(time.time())
     identity = {"sub": person, "email": f"{person}@acme.example", "groups": GROUPS_BY_PERSON[person]}
     times = {"iat": now, "auth_time": now, "exp": now + TOKEN_LIFETIME_SECONDS}
-    return jwt.encode({"iss": ISSUER} | identity | times | claims, KEY, "ES256", headers={"kid": "1"})
+    key = jwt.Key.load(KEY, "ES256")
+    return jwt.encode({"iss": ISSUER} | identity | times | claims, key, "ES256", headers={"kid": "1"})
 
 
 @app.get("/.well-known/openid-configuration")
