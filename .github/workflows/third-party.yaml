@@ -26,7 +26,7 @@ on:
       - server/Cargo.toml
       - server/src/commands/**
       - src/transport/**
-      - tests/api/credentials/jwt/**
+      - tests/security/credentials/jwt/**
       - tests/clients/**
       - tests/examples/**
       - tests/inbox/exports.rs

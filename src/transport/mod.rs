@@ -1,18 +1,18 @@
 //! The transport layer: every call passes through it before any service sees it.
 //!
-//! Each limit stops an attack, which a test simulates. The tests are in `tests/api/abuse/`.
+//! Each limit stops an attack, which a test simulates. The tests are in `tests/security/abuse/`.
 //!
 //! | limit | attack | test |
 //! |---|---|---|
 //! | `limits.connections`; idle connections are evicted ([`connections`]) | connections that do nothing | `connections` |
-//! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/api/credentials/tls/handshakes.rs` |
+//! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/security/credentials/tls/handshakes.rs` |
 //! | a response to a ping (`grpc_server`) | clients whose machine has failed | `connections` |
 //! | 1,024 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
 //! | 16 KiB of headers, 1,024 streams, 64 KiB on a stream (`grpc_server`) | endless headers and requests | `frames` |
 //! | 1,000 calls that have not begun (`grpc_server`), and their memory (`memory`) | calls faster than the server can refuse them | `memory` |
 //! | a health watcher for each connection, and 128 reflection calls (`unauthenticated`) | floods of anonymous calls | `unauthenticated` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
-//! | turns for each principal (`admission`) | one principal whose calls delay all others | `tests/api/admission/mod.rs` |
+//! | turns for each principal (`admission`) | one principal whose calls delay all others | `tests/security/admission/mod.rs` |
 //! | half of those calls may wait (`wait_quota`) | one tenant whose waiting calls take all slots | `tests/api/permissions/stuck_tenant.rs` |
 //! | `limits.streams`, `limits.streams_per_principal`, and their connections ([`limits`]) | subscribers that leave no room for decisions | `streams` |
 //! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/api/plain_http/mod.rs` |
