@@ -132,7 +132,8 @@ fn every_example_is_valid() {
             let (mark, text) = block.split_once('\n').unwrap();
             let (text, _) = text.split_once("```").unwrap();
             // Only approvalctl reads policy tests: see clients/cli/tests/policy_test.rs.
-            if text.starts_with("[[tests]]") {
+            // `make agent-test` gives the sources to DBHub.
+            if text.starts_with("[[tests]]") || text.starts_with("[[sources]]") {
                 continue;
             }
 
