@@ -18,7 +18,10 @@ use crate::{
     readable::{is_readable, is_switch},
     shapes,
     text::{Encoding, Kind, Secret, hideable_secrets},
-    values::{has_letters_and_digits, is_doubtful, is_random, is_secret_value, is_unmistakable},
+    values::{
+        has_letters_and_digits, is_doubtful, is_random, is_secret_value, is_unmistakable,
+        may_be_target,
+    },
     variables::Purpose,
 };
 
@@ -345,11 +348,7 @@ pub(crate) fn in_list<'a>(field: &str, words: &[&'a str]) -> Vec<Argument<'a>> {
             found.extend(in_word(word).into_iter().map(|secret| (index, secret)));
         }
     }
-    // `--tls-secret=shop` and the label `secret=prod` name what a command acts on.
-    found.retain(|(at, secret)| {
-        let value = &words[*at][secret.range.clone()];
-        is_secret(Place::Body, secret.name) || !is_doubtful(secret.name, value)
-    });
+    found.retain(|(at, secret)| !may_be_target(secret.name, &words[*at][secret.range.clone()]));
     found.sort_by_key(|(at, _)| *at);
     found
 }

@@ -117,7 +117,8 @@ pub fn in_form(form: &str, parse_line: &ParseLine) -> impl Fn(&str) -> Vec<Range
         let mut found = hideable_as(purpose, field, Encoding::Percent);
         if purpose == Purpose::Command {
             let start = name.len() + 1;
-            let secrets = lines::hideable(value, Encoding::Percent, parse_line, |_| false);
+            // Another field could read a variable.
+            let secrets = lines::hideable(value, Encoding::Percent, parse_line, |_| true);
             found
                 .extend(secrets.into_iter().map(|secret| start + secret.start..start + secret.end));
         }
@@ -142,7 +143,8 @@ pub fn in_part(name: &str, text: &str, parse_line: &ParseLine) -> Vec<Range<usiz
     let purpose = Purpose::of_field(name);
     let mut found = hideable_as(purpose, text, Encoding::Plain);
     if purpose == Purpose::Command {
-        found.extend(lines::hideable(text, Encoding::Plain, parse_line, |_| false));
+        // Another part could read a variable.
+        found.extend(lines::hideable(text, Encoding::Plain, parse_line, |_| true));
     }
     joined(text, found)
 }

@@ -5,7 +5,10 @@
 
 use std::ops::Range;
 
-use crate::text::{Encoding, hideable_parts, search};
+use crate::{
+    text::{Encoding, hideable_parts, search},
+    values::{is_random, may_be_target},
+};
 
 /// Returns what the hook would mask in a line of bash.
 pub type ParseLine = dyn Fn(&str) -> Vec<LineSecret>;
@@ -13,6 +16,8 @@ pub type ParseLine = dyn Fn(&str) -> Vec<LineSecret>;
 pub struct LineSecret {
     /// In bytes of the line.
     pub range: Range<usize>,
+    /// The name that makes it a secret. Empty if there is none.
+    pub name: String,
     /// The variable or the setting that holds it. An option or a URL's password has none.
     pub variable: Option<String>,
 }
@@ -30,7 +35,12 @@ pub(crate) fn hideable(
 ) -> Vec<Range<usize>> {
     search(line, encoding, |line, encoding| {
         let mut parts = Vec::new();
-        for LineSecret { range, variable } in parse_line(line) {
+        for LineSecret { range, name, variable } in parse_line(line) {
+            let value = &line[range.clone()];
+            if may_be_target(&name, value) || repeats_name(&name, value) {
+                continue;
+            }
+
             let stop = match variable {
                 Some(name) if is_read(&name) => continue,
                 // In `ssh TOKEN=a@prod.example`, a host follows.
@@ -41,4 +51,10 @@ pub(crate) fn hideable(
         }
         parts
     })
+}
+
+/// The line could be SQL, where `token=token::text` selects every row.
+fn repeats_name(name: &str, value: &str) -> bool {
+    let start = value.get(..name.len());
+    !name.is_empty() && start.is_some_and(|it| it.eq_ignore_ascii_case(name)) && !is_random(value)
 }

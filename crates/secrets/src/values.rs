@@ -110,6 +110,12 @@ pub(crate) fn is_doubtful(name: &str, value: &str) -> bool {
         || is_sealed(value)
 }
 
+/// Whether a value in a command may be what the command acts on, as in `--tls-secret=shop` and in
+/// the label `secret=prod`.
+pub(crate) fn may_be_target(name: &str, value: &str) -> bool {
+    !names::is_secret(Place::Body, name) && is_doubtful(name, value)
+}
+
 /// Whether a value could name a file or an entry of a Kubernetes Secret.
 pub(crate) fn is_resource_name(value: &str) -> bool {
     value.chars().all(is_name_char) && !is_random(value) && !is_mixed(value)

@@ -85,10 +85,15 @@ fn line_secrets(line: &str, budget: &Cell<usize>) -> Vec<LineSecret> {
 
     let mut found = Vec::new();
     let mut in_line = Vec::new();
-    for (variable, value) in secrets.maskable(|text| is_dangerous(text, budget)) {
-        let variable = variable.map(str::to_owned);
+    for (candidate, value) in secrets.maskable(|text| is_dangerous(text, budget)) {
+        let name = candidate.name.clone();
+        let variable = candidate.variable.clone();
         // A quote follows the first piece, and hiding would end there anyway.
-        found.extend(value.pieces().into_iter().next().map(|range| LineSecret { range, variable }));
+        found.extend(value.pieces().into_iter().next().map(|range| LineSecret {
+            range,
+            name,
+            variable,
+        }));
         in_line.extend(replacements(&value, placeholder([0; 32])));
     }
 

@@ -88,6 +88,11 @@ pub struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
+    /// Takes the namespace of `old`, unless this connection names its own.
+    pub(crate) fn or_namespace_of(self, old: Self) -> Self {
+        if self.namespace.is_empty() { Self { namespace: old.namespace, ..self } } else { self }
+    }
+
     /// Like [`open`](Self::open), but never with a person's login, which may be an approver's.
     pub async fn open_for_agent(self) -> Result<Authority, CommandFailure> {
         let has_option =

@@ -22,7 +22,7 @@ use super::{
     agent::{Agent, HookLine},
     binary::{BINARY_NAME, binary, runs_hook},
     gate::GateArgs,
-    installed::InstalledHooks,
+    installed::{GateLine, InstalledHooks},
     settings::Entry,
 };
 use crate::{
@@ -87,7 +87,9 @@ impl Install {
             not_changed(&file, why.message())
                 .with_advice("correct the hook, or remove it and run `approvalctl hook install`")
         })?;
-        let Some((mut gate, resume_within)) = options else { return self.run().await };
+        let Some((GateLine { mut gate, connection }, resume_within)) = options else {
+            return self.run().await;
+        };
 
         gate.workspace = self.gate.workspace;
         gate.user = self.gate.user;
@@ -97,7 +99,10 @@ impl Install {
             }
             gate.shell_only = false;
         }
-        Self { gate, resume_within, ..self }.apply("Updated the existing hook").await
+
+        // `connect` has no --namespace, and a tenant's stop would miss a hook that has lost it.
+        let connection = self.connection.or_namespace_of(connection);
+        Self { gate, connection, resume_within, ..self }.apply("Updated the existing hook").await
     }
 
     /// `replaced` starts the message if the agent already had a hook.

@@ -76,20 +76,20 @@ impl InstalledHooks {
 
     /// The gate's options and `--resume-within`, if there is a gate. Fails unless a new hook with
     /// these options would hold every call that this one holds.
-    pub(super) fn reusable_options(&self) -> Result<Option<(GateArgs, Duration)>, CommandFailure> {
+    pub(super) fn reusable_options(&self) -> Result<Option<(GateLine, Duration)>, CommandFailure> {
         if self.has_wrapped_gate {
             return Err(problem("the hook's command does not start with a plain path"));
         }
         let Some(handler) = self.gate()? else { return Ok(None) };
-        let GateLine { gate, .. } = GateLine::of(handler)?;
+        let line = GateLine::of(handler)?;
 
-        if self.selects_tools_by_matcher(handler, &gate) {
+        if self.selects_tools_by_matcher(handler, &line.gate) {
             return Err(problem("the hook selects tools with its matcher instead of --tool"));
         }
-        if gate.tools.iter().any(|pattern| has_shell_expansion(pattern)) {
+        if line.gate.tools.iter().any(|pattern| has_shell_expansion(pattern)) {
             return Err(problem("the hook's --tool has a shell variable or a command in it"));
         }
-        Ok(Some((gate, self.resume_within()?)))
+        Ok(Some((line, self.resume_within()?)))
     }
 
     /// The options of these hooks that `new` lacks, as `hook install` takes them.

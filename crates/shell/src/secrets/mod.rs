@@ -18,10 +18,12 @@ use approval_secrets::{
 use self::saved_files::SavedFiles;
 use crate::syntax::{Text, Word, expanded_names, is_name_byte};
 
-struct Candidate {
+pub(crate) struct Candidate {
     value: Text,
+    /// The name that makes it a secret. Empty if there is none.
+    pub(crate) name: String,
     /// The variable or the setting that holds it. An option or a URL's password has none.
-    variable: Option<String>,
+    pub(crate) variable: Option<String>,
     /// How deeply nested the script is whose word contains it.
     depth: usize,
     /// It has quotes of its own within its word, so it is a string in another language too.
@@ -32,6 +34,7 @@ impl Candidate {
     fn new(text: &Text, secret: Secret<'_>, depth: usize) -> Self {
         Self {
             is_quoted: text.as_str()[..secret.range.start].ends_with(['"', '\'']),
+            name: secret.name.to_owned(),
             variable: secret.variable().map(str::to_owned),
             value: text.slice(secret.range),
             depth,
@@ -154,23 +157,23 @@ impl Secrets {
         self.visible.push(word.text.span());
     }
 
-    /// Each value comes after its variable, if it has one.
+    /// Each value comes after the candidate that it is a part of.
     pub(crate) fn maskable(
         &self,
         is_dangerous: impl Fn(&str) -> bool,
-    ) -> impl Iterator<Item = (Option<&str>, Text)> {
+    ) -> impl Iterator<Item = (&Candidate, Text)> {
         let saved = self.saved.iter().filter(|candidate| !self.is_interpreted(&candidate.value));
         let read_back = self.saved_files.bodies_read_back();
         let candidates = self.candidates.iter().chain(saved);
         candidates.flat_map(move |candidate| {
             let parts = self.maskable_parts(candidate, &read_back, &is_dangerous).into_iter();
-            parts.map(move |part| (candidate.variable.as_deref(), part))
+            parts.map(move |part| (candidate, part))
         })
     }
 
     fn maskable_parts(
         &self,
-        Candidate { value, variable, depth, is_quoted }: &Candidate,
+        Candidate { value, variable, depth, is_quoted, .. }: &Candidate,
         read_back: &[Range<usize>],
         is_dangerous: impl Fn(&str) -> bool,
     ) -> Vec<Text> {
