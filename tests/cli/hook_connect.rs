@@ -79,6 +79,7 @@ async fn connect_changes_only_the_binary_the_connection_the_workspace_and_the_us
         ("codex", CODEX_FILE, &["--all", "--resume-within=10m"]),
         ("gemini", ".gemini/settings.json", &["--tool=^(a|b)$", "--tool=it's", "--wait=8h"]),
         ("qwen", ".qwen/settings.json", &["--rules", TEAM_RULES]),
+        ("qwen", ".qwen/settings.json", &["--namespace=acme"]),
         ("copilot", ".copilot/hooks/approval-authority.json", &["--tool=^shop-"]),
         ("kimi", ".kimi-code/config.toml", &["--wait=570s", "--tool=Write"]),
     ] {
