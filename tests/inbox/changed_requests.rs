@@ -278,5 +278,5 @@ async fn select_all_skips_a_changed_request() {
     let page = reader.read("/?action=grant&requester=tokens:backend&on_behalf_of=sam").await;
 
     assert_eq!(routine_ids(&page), others);
-    check(&page, &["Select all 3", "Follows a change request", QUESTION], &["anyway"]);
+    check(&page, &["Follows a change request", QUESTION, "Select all 3"], &["anyway"]);
 }

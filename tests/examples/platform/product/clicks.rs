@@ -110,6 +110,11 @@ async fn card_says_why_its_decision_failed() {
     let press = |name: &str| format!("await {card}.locator('[name={name}]').click()");
     let error = format!("return await {card}.locator('.error').textContent()");
 
+    // While a new card ignores clicks, Playwright scrolls its buttons to the screen's edges.
+    point_at_approve(&mut olivia, &id).await;
+    let centre = "evaluate((status) => status.scrollIntoView({ block: 'center' }))";
+    olivia.run(&format!("await {card}.locator('.status').{centre}")).await;
+
     olivia.run(&press("deny")).await;
     assert!(olivia.text_on_screen().await.contains("Give a reason to deny"));
     assert_eq!(olivia.run("return page.changes").await, json!([]));
