@@ -57,6 +57,8 @@ fn expected_parts(surface: Surface, notice: &Notice) -> &'static [Part] {
         (Row, NoticeKind::DangerousCommand) => &[Sentence],
         (Get | List, _) => &[Label, Sentence, Link, Quote],
         (Page | Show, _) => &[Sentence, Link, Quote],
+        // A group quotes the recent questions to its requester.
+        (Group, NoticeKind::ChangeRequested) => &[Label, Sentence, Link, Quote],
         (Group, _) if notice.scope() == NoticeScope::Action => &[Sentence, Link, Quote],
         (Group, _) if notice.warning || !notice.label.is_empty() => &[Label, Sentence],
         (Row | Group, _) => &[Label],
