@@ -57,8 +57,6 @@ fn expected_parts(surface: Surface, notice: &Notice) -> &'static [Part] {
         (Row, NoticeKind::DangerousCommand) => &[Sentence],
         (Get | List, _) => &[Label, Sentence, Link, Quote],
         (Page | Show, _) => &[Sentence, Link, Quote],
-        // A group quotes the recent questions to its requester.
-        (Group, NoticeKind::ChangeRequested) => &[Label, Sentence, Link, Quote],
         (Group, _) if notice.scope() == NoticeScope::Action => &[Sentence, Link, Quote],
         (Group, _) if notice.warning || !notice.label.is_empty() => &[Label, Sentence],
         (Row | Group, _) => &[Label],
@@ -87,6 +85,17 @@ fn assert_shows(surface: Surface, scene: &Scene, notice: &Notice, text: &str) {
             );
         }
     }
+}
+
+/// A group also quotes the questions of the other scenes, which have the same requester. Those are
+/// no notices, and `group_questions` tests them.
+fn without_questions(page: &str) -> String {
+    let Some((before, panel)) = page.split_once("Earlier requests were sent back") else {
+        return page.to_owned();
+    };
+    let ends = ["<div class=\"card", "<div class=\"decide", "</form>"].map(|next| panel.find(next));
+    let end = ends.into_iter().flatten().min().unwrap();
+    format!("{before}{}", &panel[end..])
 }
 
 fn find(approval: &Approval, kind: NoticeKind) -> Option<Notice> {
@@ -179,7 +188,7 @@ async fn every_notice_reaches_every_surface() {
             (Surface::List, format!("{:?}", find(in_list, scene.kind))),
             (Surface::Page, page_without_sidebar.to_owned()),
             (Surface::Row, browser.read(&row).await),
-            (Surface::Group, group),
+            (Surface::Group, without_questions(&group)),
             (Surface::Show, show(&site, &[&scene.id]).await),
             (Surface::Pending, pending.out),
             (Surface::ListCommand, list.out),
