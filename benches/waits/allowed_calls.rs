@@ -1,4 +1,4 @@
-//! What the proxy, the hook and the MCP wrapper add to a call that needs no approval.
+//! The time that the proxy, the hook and the MCP wrapper add to an allowed call.
 
 use std::{path::Path, process::Stdio, time::Instant};
 

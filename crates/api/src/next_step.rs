@@ -1,4 +1,4 @@
-//! What a model should do after a call that did not run. The hook, the MCP wrapper and the proxies
+//! A model's next step after a call that did not run. The hook, the MCP wrapper and the proxies
 //! all end their refusals with one of these steps. Python and TypeScript have the same sentences
 //! for a denial and a stop, which `clients/conformance/gate.json` checks.
 //!

@@ -12,7 +12,7 @@ use crate::{ActorName, actor::may_look_like_you};
 /// How many questions a page or `show` prints with their differences. It links the others.
 pub const MAX_SHOWN_QUESTIONS: usize = 5;
 
-/// Who asked a question, as the start of a sentence. Escaped.
+/// A question's author, as the start of a sentence. Escaped.
 pub fn asker(name: &ActorName, by_reviewer: bool, is_reader: bool) -> String {
     let short_name = name.short_name();
     if is_reader {

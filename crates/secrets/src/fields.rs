@@ -172,7 +172,7 @@ pub fn in_json(json: &str, rules: &FieldRules<'_>, parse_line: &ParseLine) -> Ve
     search.found
 }
 
-/// What only the neighbours of a string say about it.
+/// The facts about a string that only its neighbours reveal.
 #[derive(Default)]
 struct Clues<'a> {
     secrets: Vec<Secret<'a>>,

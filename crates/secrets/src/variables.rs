@@ -12,10 +12,10 @@ const SHELL_READS: [&str; 7] = ["${!", "\\$$", "${$", "'$'", "printenv", "declar
 /// source files have one, and would otherwise keep all their secrets visible.
 const PROGRAM_READS: [&str; 4] = ["os.environ", "getenv", "process.env", "ENV["];
 
-/// What is known about the use of a text.
+/// The known use of a text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// It is a command or a part of one, so it runs.
+    /// The text is a command or a part of a command, so it runs.
     Command,
     /// It could be a script, but also a file's content or prose.
     Unknown,

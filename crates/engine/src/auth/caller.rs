@@ -187,7 +187,7 @@ impl Caller {
         ))
     }
 
-    /// Whether it can approve, although its token lacks one of its holder's `known` addresses.
+    /// Whether the caller can approve with a token that lacks one of their `known` addresses.
     pub fn approves_without_address(&self, known: &ClaimedNames) -> bool {
         self.is_approver()
             && self.may_approve

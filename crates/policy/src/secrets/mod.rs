@@ -14,7 +14,7 @@ use crate::Rule;
 /// The fields that must not be stored.
 ///
 /// The hook's context and a route's field `request` are not searched, because their secrets are
-/// already hidden as far as that is safe. Whatever could run is still visible, and a refusal would
+/// already hidden as far as that is safe. Commands are still visible, and a refusal would
 /// make such an operation impossible to approve.
 pub(super) fn refused_fields(rule: &Rule, operation: &Operation) -> Vec<Violation> {
     let Operation { action, context, .. } = operation;

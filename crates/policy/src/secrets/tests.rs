@@ -212,7 +212,7 @@ fn gated(policy: &crate::Policy, body: &Value) -> GatedRequest {
     }
 }
 
-/// What approvers see of a body that the route does not read, with a space for each hidden value.
+/// The approvers' view of a body that the route does not read, with a space for each hidden value.
 #[track_caller]
 fn proxied(body: &Value) -> Value {
     let policy = policy(POLICY);

@@ -113,7 +113,7 @@ fn read_value(text: &str) -> (Option<String>, &str) {
 mod tests {
     use super::*;
 
-    /// What the driver reads, with our default.
+    /// The driver's configuration, with our default.
     fn read_by_driver(text: &str) -> Option<Config> {
         let mut config: Config = text.parse().ok()?;
         config.keepalives_idle(KEEPALIVE_DELAY);
