@@ -148,6 +148,37 @@ async fn update_of_the_page_skips_no_lines() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
+async fn review_defers_short_blocks_at_their_real_height() {
+    let mut phone = Browser::new(PHONE).await;
+    let site = OidcInbox::with_policy(POLICY).await;
+    let mut ids = Vec::new();
+    for lines in [300, 25, 26, 60, 99, 101, 240] {
+        let request =
+            request_with("w1", "migrate", json!({ "sql": vec!["ANALYZE;"; lines].join("\n") }));
+        ids.push(site.backend.require_pending(request).await.id);
+    }
+    site.log_in(&mut phone, "alice", &format!("/review?approval={}", ids.join("&approval="))).await;
+
+    // The first block fills the screen.
+    let blocks = "return await page.$$eval('.code', (blocks) => blocks.slice(1).map((block) => ({
+        height: block.offsetHeight,
+        laidOut: [...block.querySelectorAll('.code-line')]
+            .filter((line) => line.checkVisibility({ contentVisibilityAuto: true })).length,
+    })))";
+    let deferred = phone.run(blocks).await;
+    phone.run("await page.$$eval('.deferred', (all) => all.map((one) => one.classList.remove('deferred')))").await;
+    let complete = phone.run(blocks).await;
+
+    for (index, laid_out) in [25, 1, 10, 24, 1, 15].into_iter().enumerate() {
+        assert_eq!(deferred[index]["laidOut"], laid_out);
+        let [estimated, real] =
+            [&deferred, &complete].map(|blocks| blocks[index]["height"].as_i64().unwrap());
+        assert!(estimated.abs_diff(real) < 10, "{estimated} px instead of {real}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
 async fn screen_readers_and_printers_get_every_line() {
     let mut request = LongRequest::open(json!({ "screenReader": true })).await;
 

@@ -9,8 +9,11 @@ use reqwest::Url;
 use crate::view::text::{Html, value};
 
 /// A browser lays out a block in chunks of this many lines, as they come near the screen.
-/// `parameters.css` estimates a chunk's height from this number.
 const CHUNK_LINES: usize = 100;
+
+/// A block's first chunk has a multiple of this many lines, and `parameters.css` has an estimated
+/// height for each multiple. The last chunk has the remaining lines, and is always laid out.
+const CHUNK_STEP_LINES: usize = 25;
 
 /// Markers around the emphasised part of a line, until it is converted to HTML. A line has no
 /// control characters.
@@ -49,7 +52,15 @@ pub(crate) fn numbered_chunks(lines: &[ValueLine]) -> Vec<Vec<(Option<usize>, &V
         numbered.push((number, line));
         previous = line.number;
     }
-    numbered.chunks(CHUNK_LINES).map(<[_]>::to_vec).collect()
+
+    chunks(&numbered).map(<[_]>::to_vec).collect()
+}
+
+/// The shorter deferred chunk comes first, so that a whole one precedes every later line.
+fn chunks<T>(lines: &[T]) -> impl Iterator<Item = &[T]> {
+    let steps = lines.len().saturating_sub(1) / CHUNK_STEP_LINES;
+    let (deferred, last) = lines.split_at(steps * CHUNK_STEP_LINES);
+    deferred.rchunks(CHUNK_LINES).rev().chain(last.chunks(CHUNK_STEP_LINES))
 }
 
 /// The number of digits in the highest line number.
