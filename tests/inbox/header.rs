@@ -21,10 +21,10 @@ const WIDTHS_WITH_A_BROKEN_HEADER: &str = "
     for (const [first, last] of [[320, 430], [636, 660]]) {
         for (let width = first; width <= last; width++) {
             await page.setViewportSize({ width, height: 200 });
-            const fits = await page.evaluate(() => [...document.querySelectorAll('.top :is(img, a.no, summary)')]
+            const isInFirstRow = await page.evaluate(() => [...document.querySelectorAll('.top :is(img, a.no, summary)')]
                 .map((one) => one.getBoundingClientRect())
                 .every(({ bottom, right }) => bottom <= 53 && right <= innerWidth));
-            if (!fits) broken.push(width);
+            if (!isInFirstRow) broken.push(width);
         }
     }
     return broken";

@@ -117,6 +117,7 @@ fn describe(
             None => closed("was cancelled"),
         },
     };
+
     GetHttpRequestStatusResponse { status: status.into(), reason, explanation }
 }
 

@@ -26,8 +26,8 @@ struct Seen {
     stream_window_bytes: Option<u32>,
 }
 
-/// Relays one connection. It drops all window updates after the one that opens the connection's
-/// window, so a response that needs a second round trip never completes.
+/// Relays one connection, but forwards only the client's first WINDOW_UPDATE frame, which sets the
+/// connection's window. So a response that exceeds the initial windows never completes.
 async fn relay_without_window_updates(server: SocketAddr) -> (SocketAddr, Arc<Mutex<Seen>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -57,12 +57,14 @@ async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
     first.pause(true);
     let both = format!("{}; server 127.0.0.1:50051 backup", first.address);
     let proxy = api.proxy(ProxyKind::Nginx, &[("127.0.0.1:50051", &both)]).await;
+
     let lose_response = async {
         let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
         database.until_count(used, 1..).await;
         first.cut();
     };
     let (passed, ()) = tokio::join!(proxy.send(DELETE, &[], ""), lose_response);
+
     assert_eq!(first.connections(), 1);
     assert_eq!(passed.status, 200);
     assert_eq!(api.backend.lines(), [DELETE]);

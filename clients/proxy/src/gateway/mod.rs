@@ -153,6 +153,7 @@ impl Gateway {
             if exchange.request.is_past_deadline() {
                 return exchange.reject(Rejection::past_deadline());
             }
+
             let (sender, step) = oneshot::channel();
             self.tasks.spawn(self.clone().check(exchange, consumes, sender));
             let next = match step.await {
@@ -180,6 +181,7 @@ impl Gateway {
                 }
                 Err(_panic) => return Rejection::backend_failed().0.map(Either::Right),
             };
+
             consumes = match next {
                 Ok(consumes) => consumes,
                 Err(rejection) => return exchange.reject(rejection),

@@ -102,6 +102,7 @@ impl Caller {
         } = identity;
         let policy = access.policy.clone();
         let commits = access.commits.clone();
+
         Self {
             captured_bindings: policy.captured_bindings(&principal, &groups),
             bindings: policy.bindings_of(&principal, &groups),

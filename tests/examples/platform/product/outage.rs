@@ -139,7 +139,8 @@ async fn each_process_restarts_as_the_readme_says() {
 
     let mut restarted = Vec::new();
     for cells in rows.map(|row| row.split('`').collect::<Vec<_>>()) {
-        let (stop, start) = (cells[1], cells[3]);
+        let stop = cells[1];
+        let start = cells[3];
         example.shell(stop).await;
         let probe = stop.replace("kill", "kill -0");
         eventually("the process has ended", async || {

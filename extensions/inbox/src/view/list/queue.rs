@@ -235,17 +235,17 @@ impl Queue {
         let focused = self.rows.iter().position(|row| self.focus_in(row).is_some());
         let mut end = self.rows.len().min(focused.unwrap_or(0) + 1 + MIN_ROWS_BELOW);
         let mut start = 0;
-        while !self.fits(start..end) {
+        while self.line_count(start..end) > MAX_SIDEBAR_LINES {
             start += 1;
         }
-        while end < self.rows.len() && self.fits(start..end + 1) {
+        while end < self.rows.len() && self.line_count(start..end + 1) <= MAX_SIDEBAR_LINES {
             end += 1;
         }
         start..end
     }
 
-    fn fits(&self, range: Range<usize>) -> bool {
-        self.rows[range].iter().map(ListRow::line_count).sum::<usize>() <= MAX_SIDEBAR_LINES
+    fn line_count(&self, range: Range<usize>) -> usize {
+        self.rows[range].iter().map(ListRow::line_count).sum()
     }
 
     fn focus_in<'a>(&self, row: &'a ListRow) -> Option<&'a Row> {
