@@ -27,6 +27,26 @@ def test_address_that_dev_exports_needs_no_scheme(run):
         assert gate.get_status().principal
 
 
+def test_call_to_localhost_names_that_host():
+    """A reverse proxy selects its site by that name."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        ThreadPoolExecutor() as threads,
+        closing(Gate(f"http://localhost:{listener.getsockname()[1]}")) as gate,
+    ):
+        threads.submit(gate.get_status)
+        client, _ = listener.accept()
+        client.settimeout(60)
+        with client:
+            received = client.recv(4096)
+            client.sendall(HTTP2_SETTINGS_AND_ACK)
+            # gRPC doesn't compress these headers.
+            while b"application/grpc" not in received:
+                received += client.recv(4096) or pytest.fail("the connection was closed")
+
+        assert f"localhost:{listener.getsockname()[1]}".encode() in received
+
+
 def test_slow_tls_handshake_is_not_abandoned():
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,

@@ -112,10 +112,15 @@ class Servers:
     def channel(self, api: Any, server: int, tls: Tls) -> Any:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
         address = self.addresses[server % len(self.addresses)]
+        options: list[tuple[str, int | str]] = [*CHANNEL_OPTIONS]
         if not address.is_secure:
             # gRPC sends even loopback calls to `http_proxy`, which could read the token.
-            return api.insecure_channel(address.target, [*CHANNEL_OPTIONS, ("grpc.enable_http_proxy", 0)])
-        options: list[tuple[str, int | str]] = [*CHANNEL_OPTIONS]
+            options.append(("grpc.enable_http_proxy", 0))
+            if address.host == "localhost":
+                # A reverse proxy selects its site by this name, and the target has only the IP address.
+                options.append(("grpc.default_authority", address.target.replace("127.0.0.1", "localhost")))
+            return api.insecure_channel(address.target, options)
+
         if tls.server_name or address.host == "localhost":
             options.append(("grpc.ssl_target_name_override", tls.server_name or address.host))
         credentials = grpc.ssl_channel_credentials(tls.ca_certificates, tls.key, tls.certificate)
