@@ -21,6 +21,8 @@ action = "change_files"
 
 /// Each part makes the recogniser look closer, but none is a secret.
 const SUSPICIOUS_LINE: &str = "DB_PASSWORD=${DB_PASSWORD} https://sam@db/a?key=name task-list\n";
+const SUSPICIOUS_COMMAND: &str =
+    "curl -u \"$LOGIN\" https://db/a?key=name | mysql -P 3306 -u sam\n";
 
 /// `approvalctl proxy`, before a backend that no held request reaches.
 struct Proxy {
@@ -86,12 +88,16 @@ pub async fn measure_secrets(program: &Path) -> Vec<Row> {
     let mut agent = mcp::Client::through_wrapper(&bench, 0);
 
     let mut rows = Vec::new();
-    for (size, lines) in [("600 B", 10), ("50 KB", 800)] {
-        let suspicious = SUSPICIOUS_LINE.repeat(lines);
+    for (what, field, suspicious) in [
+        ("600 B of text", "text", SUSPICIOUS_LINE.repeat(10)),
+        ("50 KB of text", "text", SUSPICIOUS_LINE.repeat(800)),
+        ("600 B of commands", "command", SUSPICIOUS_COMMAND.repeat(10)),
+        ("50 KB of commands", "command", SUSPICIOUS_COMMAND.repeat(800)),
+    ] {
         let digits = "7".repeat(suspicious.len());
         let mut times = Vec::new();
         for text in [suspicious, digits] {
-            let value = json!({ "text": text });
+            let value = json!({ field: text });
             let context = Context::new(value.as_object().unwrap().clone()).unwrap();
             let call = RequireApprovalRequest {
                 workspace_id: "w1".to_owned(),
@@ -110,7 +116,7 @@ pub async fn measure_secrets(program: &Path) -> Vec<Row> {
         }
 
         for (index, entrance) in ["the API", "the proxy", "the MCP wrapper"].iter().enumerate() {
-            let work = format!("{size} that resemble secrets / digits, through {entrance}");
+            let work = format!("{what} that resemble secrets / digits, through {entrance}");
             rows.push(Row::ratio(&work, times[0][index], times[1][index], "ms"));
         }
     }

@@ -39,6 +39,7 @@ pub async fn measure(program: &Path) -> Vec<Row> {
     let oldest: String = owner.query_one(OLDEST_ID, &[]).await.unwrap().get(0);
 
     let mut rows = vec![list(&bench).await, search(&inbox, &oldest).await];
+    rows.push(list_by_person(&bench).await);
 
     owner.batch_execute(ADD_PENDING).await.unwrap();
     owner.batch_execute("VACUUM ANALYZE").await.unwrap();
@@ -114,6 +115,16 @@ async fn list(bench: &Bench) -> Row {
         times.push(start.elapsed());
     }
     Row::ratio("`list` in a terminal / `list --limit 50` (target 1)", median_of(times), page, "ms")
+}
+
+/// Nothing matches, so every approval and budget use is a candidate.
+async fn list_by_person(bench: &Bench) -> Row {
+    let list_ms = async |arguments: &[&str]| {
+        median_ms(async || drop(terminal::run(bench, arguments).await)).await
+    };
+    let filtered = list_ms(&["list", "--limit", "50", "--person", "kim@corp.example"]).await;
+    let all = list_ms(&["list", "--limit", "50"]).await;
+    Row::ratio("`list --person` without a match / `list --limit 50`", filtered, all, "ms")
 }
 
 async fn search(inbox: &Inbox, id: &str) -> Row {

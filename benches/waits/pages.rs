@@ -29,6 +29,7 @@ pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
     ask_all(&backend, 10..1_000, request).await;
     let many = load(&bench, &inbox, &path).await;
     let large_inbox = load(&bench, &inbox, "/").await;
+    let last_page = load(&bench, &inbox, &last_page_path(&inbox).await).await;
 
     let grouped_path = ask(&backend, grouped_request(0)).await + "?namespace=grouped";
     ask_all(&backend, 1..1_000, grouped_request).await;
@@ -58,7 +59,21 @@ pub async fn measure_sidebar(program: &Path) -> Vec<Row> {
             small_inbox.kilobytes,
             "KB",
         ),
+        Row::ratio(
+            "the last page of an inbox of 1,000 requests / its first",
+            last_page.median_ms,
+            large_inbox.median_ms,
+            "ms",
+        ),
     ]
+}
+
+async fn last_page_path(inbox: &Inbox) -> String {
+    let mut path = "/".to_owned();
+    while let Some((_, link)) = inbox.text(&path).await.split_once(r#"rel="next" href=""#) {
+        path = link.split_once('"').unwrap().0.replace("&#38;", "&");
+    }
+    path
 }
 
 pub async fn measure_large_page(program: &Path) -> Vec<Row> {
