@@ -21,6 +21,7 @@ use approval_store::{
 };
 use futures_util::future::join_all;
 use test_support::{
+    poll::until_some,
     server::ServerBuilder,
     service::{Service, call, jobs, principal},
 };
@@ -200,15 +201,27 @@ async fn calls_of_one_large_series_share_one_read() {
     let mut calls: Vec<Require> = (1..=64).map(|number| in_series(1, number)).collect();
     calls.push(call());
     let one_series = Subjects { calls: jobs(&calls), ..subjects() };
-    let (tx, reads) = service.store.lock_and_read(&one_series, LockMode::Wait).await.unwrap();
-    // No rollback: PostgreSQL ends the idle transaction if a debug build decodes the rows slowly.
-    drop(tx);
-    assert_eq!(reads.snapshot.approvals.len(), 9901);
+    assert_eq!(count_read_approvals(&service, &one_series).await.unwrap(), 9901);
 
     calls.push(in_series(2, 65));
     let two_series = Subjects { calls: jobs(&calls), ..subjects() };
-    let read = service.store.lock_and_read(&two_series, LockMode::Wait).await;
+    let read = count_read_approvals(&service, &two_series).await;
     assert!(matches!(read, Err(StoreError::TooLarge)));
+}
+
+/// Retries as a caller would, because a read of thousands of rows can time out on a busy machine.
+async fn count_read_approvals(
+    service: &Service,
+    subjects: &Subjects<'_>,
+) -> Result<usize, StoreError> {
+    until_some("the read ends in time", async || {
+        match service.store.lock_and_read(subjects, LockMode::Wait).await {
+            Err(StoreError::Busy(_)) => None,
+            // No rollback: PostgreSQL ends the idle transaction if a debug build decodes slowly.
+            read => Some(read.map(|(_, reads)| reads.snapshot.approvals.len())),
+        }
+    })
+    .await
 }
 
 #[tokio::test]
