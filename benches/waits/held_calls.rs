@@ -88,7 +88,7 @@ pub async fn measure_secrets(program: &Path) -> Vec<Row> {
     let mut agent = mcp::Client::through_wrapper(&bench, 0);
 
     let mut rows = Vec::new();
-    for (what, field, suspicious) in [
+    for (input, field, suspicious) in [
         ("600 B of text", "text", SUSPICIOUS_LINE.repeat(10)),
         ("50 KB of text", "text", SUSPICIOUS_LINE.repeat(800)),
         ("600 B of commands", "command", SUSPICIOUS_COMMAND.repeat(10)),
@@ -116,7 +116,7 @@ pub async fn measure_secrets(program: &Path) -> Vec<Row> {
         }
 
         for (index, entrance) in ["the API", "the proxy", "the MCP wrapper"].iter().enumerate() {
-            let work = format!("{what} that resemble secrets / digits, through {entrance}");
+            let work = format!("{input} resembling secrets / digits, through {entrance}");
             rows.push(Row::ratio(&work, times[0][index], times[1][index], "ms"));
         }
     }

@@ -38,8 +38,8 @@ pub async fn measure(program: &Path) -> Vec<Row> {
     let owner = bench.connect().await;
     let oldest: String = owner.query_one(OLDEST_ID, &[]).await.unwrap().get(0);
 
-    let mut rows = vec![list(&bench).await, search(&inbox, &oldest).await];
-    rows.push(list_by_person(&bench).await);
+    let mut rows =
+        vec![list(&bench).await, search(&inbox, &oldest).await, list_by_person(&bench).await];
 
     owner.batch_execute(ADD_PENDING).await.unwrap();
     owner.batch_execute("VACUUM ANALYZE").await.unwrap();

@@ -56,7 +56,8 @@ pub(crate) fn numbered_chunks(lines: &[ValueLine]) -> Vec<Vec<(Option<usize>, &V
     chunks(&numbered).map(<[_]>::to_vec).collect()
 }
 
-/// The shorter deferred chunk comes first, so that a whole one precedes every later line.
+/// A link lays out only the chunk above its target, and that chunk must fill the screen above it.
+/// So the short deferred chunk comes first.
 fn chunks<T>(lines: &[T]) -> impl Iterator<Item = &[T]> {
     let steps = lines.len().saturating_sub(1) / CHUNK_STEP_LINES;
     let (deferred, last) = lines.split_at(steps * CHUNK_STEP_LINES);
